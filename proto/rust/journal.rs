@@ -278,6 +278,15 @@ impl TryFrom<act_request::Action> for Action {
             Wire::CheckLateReturn(check) => Action::CheckLateReturn {
                 invoice: InvoiceId::new(&check.invoice_id)?,
             },
+            Wire::GiveUp(waiver) => Action::GiveUp {
+                invoice: InvoiceId::new(&waiver.invoice_id)?,
+                amount: amount_from_wire(waiver.amount_minor)?,
+            },
+            Wire::Reopen(reopen) => Action::Reopen {
+                invoice: InvoiceId::new(&reopen.invoice_id)?,
+                amount: amount_from_wire(reopen.amount_minor)?,
+                reason: reason(&reopen.reason)?,
+            },
             Wire::AnswerEntry(answer) => Action::AnswerEntry {
                 invoice: InvoiceId::new(&answer.invoice_id)?,
                 entry: entry_id(&answer.entry_id)?,

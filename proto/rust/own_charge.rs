@@ -294,6 +294,7 @@ impl From<OwnChargeState> for v1::ChargeState {
                 state,
                 call_again_in_ms,
                 needs_person,
+                ..
             } => Self {
                 call_again_in_ms: call_again_in_ms.unwrap_or(0),
                 needs_person,
@@ -371,6 +372,7 @@ impl From<&OwnChargeView> for v1::OwnCharge {
             unrecorded: view.unrecorded.iter().map(unrecorded).collect(),
             assumed_dates: assumed_dates.collect(),
             return_dates: view.return_dates.iter().map(return_dates).collect(),
+            sum: view.sum.map(Into::into),
             next_debt: view.next_debt.as_ref().map(|debt| v1::NextDebt {
                 customer_id: debt.customer.to_string(),
                 total_minor: amount_to_wire(debt.total),

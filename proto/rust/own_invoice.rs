@@ -2,8 +2,8 @@
 
 use billing_types::limits::EVIDENCE_BYTES_MAX;
 use billing_types::{
-    ChangeOwnInvoice, Command, Currency, Evidence, InvoiceId, OutOfBounds, OwnChange, OwnEntry,
-    OwnInvoiceView, fit_line,
+    ChangeOwnInvoice, Command, Currency, Evidence, InvoiceId, OutOfBounds, OwnChange,
+    OwnChargeState, OwnEntry, OwnInvoiceView, OwnSum, fit_line,
 };
 
 use crate::convert::{amount_from_wire, amount_to_wire, text_or_empty};
@@ -73,10 +73,56 @@ impl TryFrom<v1::RecordOwnCreditNoteRequest> for Command {
     }
 }
 
+impl From<OwnSum> for v1::OwnSum {
+    fn from(sum: OwnSum) -> Self {
+        Self {
+            total_minor: sum.total.cast_signed(),
+            credited_minor: sum.credited.cast_signed(),
+            given_up_minor: sum.given_up,
+            goodwill_minor: sum.goodwill.cast_signed(),
+            payments_minor: sum.payments.cast_signed(),
+            transfers_minor: sum.transfers.cast_signed(),
+            shares_received_minor: sum.shares_received.cast_signed(),
+            shares_given_minor: sum.shares_given.cast_signed(),
+            returned_minor: sum.returned.cast_signed(),
+            refunded_minor: sum.refunded.cast_signed(),
+            open_minor: sum.open,
+            uncollected_minor: sum.uncollected.cast_signed(),
+        }
+    }
+}
+
+impl v1::GiveUpAction {
+    /// Creates the action for this invoice and its open sum.
+    #[must_use]
+    pub fn new(invoice_id: &str, amount_minor: i64) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
+            amount_minor,
+        }
+    }
+}
+
+impl v1::ReopenAction {
+    /// Creates the action that makes this amount due.
+    #[must_use]
+    pub fn new(invoice_id: &str, amount_minor: i64, reason: &str) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
+            amount_minor,
+            reason: reason.to_owned(),
+        }
+    }
+}
+
 impl From<OwnInvoiceView> for v1::OwnInvoice {
     fn from(view: OwnInvoiceView) -> Self {
         let minor = |sum: u64| i64::try_from(sum).unwrap_or(i64::MAX);
         let debt = view.debt.as_ref();
+        let to_refund = match view.state {
+            OwnChargeState::WithNextCall { to_refund, .. } => to_refund,
+            _ => 0,
+        };
         Self {
             invoice_id: view.invoice.to_string(),
             total_minor: debt.map_or(0, |debt| amount_to_wire(debt.total)),
@@ -90,6 +136,7 @@ impl From<OwnInvoiceView> for v1::OwnInvoice {
             returned_minor: minor(view.returned),
             due_minor: minor(view.due),
             needs_person: view.needs_person,
+            to_refund_minor: minor(to_refund),
         }
     }
 }

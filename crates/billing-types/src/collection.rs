@@ -77,12 +77,12 @@ pub enum PersonReason {
     RefundFailed,
     /// A pending payment of an own charge is overdue, unclear, or one too many.
     PendingPayment,
-    /// Its application has changed the invoice, and the recorded money keeps the ledger from
-    /// following.
+    /// Its application has stated another customer or currency than the money is for, or a paid or
+    /// cancelled own invoice has an open sum.
     InvoiceChanged,
     /// Look-ups have ended several attempts in a row without a payment, and may have missed some.
     NoPaymentFound,
-    /// A payment that the merchant has kept at a cancellation has gone back since.
+    /// A bank has taken money of a cancelled invoice back, which the cancellation has not given up.
     LateReturn,
     /// The ledger could not record a return, a refund or a reversal.
     UnrecordedNews,

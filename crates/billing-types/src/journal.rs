@@ -169,6 +169,20 @@ pub enum FactKind {
     Answered { entry: Reference },
     /// The entry has this date in place of one that the ledger has assumed.
     Dated { entry: Reference, date: EntryDate },
+    /// The invoice is an own one, and [`FactKind::Waived`] is the only way to give up its money.
+    OneSum,
+    /// The merchant gives an amount up, or keeps an excess.
+    Waived(Box<Waiver>),
+}
+
+/// An amount by which the merchant lowers what an own invoice is owed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Waiver {
+    /// In minor units. Negative: the merchant keeps this much of the payment `kept`.
+    pub amount: i64,
+    pub kept: Option<Reference>,
+    /// It was made on a cancelled invoice, and ends with that cancellation.
+    pub is_of_cancellation: bool,
 }
 
 /// An entry as it was first recorded.

@@ -26,6 +26,7 @@ pub mod order;
 pub mod own_charge;
 pub mod own_invoice;
 pub mod own_payment;
+pub mod own_sum;
 pub mod query;
 mod refusal;
 pub mod rejection;
@@ -72,6 +73,7 @@ pub use own_charge::{
 };
 pub use own_invoice::OwnInvoiceView;
 pub use own_payment::UnrecordedNews;
+pub use own_sum::OwnSum;
 pub use query::{InvoiceMovements, MovementFilter, PeekWork, Period, Workload};
 pub use refusal::{RefusalKind, refusal_kind};
 pub use rejection::{Bound, MembershipReason, Rejection};

@@ -13,6 +13,7 @@ use crate::ids::{
 use crate::journal::Doubt;
 pub use crate::look_up_ticket::LookUpTicket;
 use crate::own_payment::{ReturnDates, UnrecordedNews};
+use crate::own_sum::OwnSum;
 use crate::rejection::Rejection;
 use crate::status::InvoiceStatus;
 
@@ -158,6 +159,8 @@ pub enum OwnChargeState {
         call_again_in_ms: Option<u64>,
         /// The invoice is listed for a person.
         needs_person: bool,
+        /// What the application may refund now, in minor units.
+        to_refund: u64,
     },
 }
 
@@ -241,6 +244,8 @@ pub struct OwnChargeView {
     /// Each payment's entry whose date is assumed, with the provider's date of its present status.
     pub assumed_dates: Vec<(Reference, Option<WallTime>)>,
     pub return_dates: Vec<ReturnDates>,
+    /// None: the debt is not stated, or the invoice's money has not changed since release 7.
+    pub sum: Option<OwnSum>,
 }
 
 impl OwnChargeView {
@@ -267,6 +272,7 @@ impl OwnChargeView {
             unrecorded: Vec::new(),
             assumed_dates: Vec::new(),
             return_dates: Vec::new(),
+            sum: None,
         }
     }
 }

@@ -10,9 +10,10 @@ use crate::own_charge::{OwnChargeState, OwnDebt};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnVersion {
     pub number: u64,
-    /// The debt of that version, as long as it differs from the recorded one.
+    /// The debt of that version, while it does not count: it has another customer or currency than
+    /// the invoice's money. In release 7, another total waits here too.
     pub next_debt: Option<OwnDebt>,
-    /// An operator has confirmed that the recorded payments pay `next_debt` too.
+    /// An operator has seen `next_debt`, and has left the invoice's money where it is.
     pub is_accepted: bool,
 }
 
@@ -25,7 +26,7 @@ pub struct OwnInvoiceView {
     pub state: OwnChargeState,
     /// None: no Begin has stated it yet.
     pub debt: Option<OwnDebt>,
-    /// The highest version so far, even if its debt is not recorded yet.
+    /// The highest version so far, even if it does not count.
     pub version: Option<u64>,
     pub credited: u64,
     /// Payments and transfers, less what a bank has returned.

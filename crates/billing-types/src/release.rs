@@ -53,7 +53,7 @@ const RELEASES: &[Formats] = &[
         log_entry: 10,
         ledger: 11,
     },
-    // 8: version 0.8. Reversals, second ids, news before its invoice, and the time of the next call.
+    // 8: version 0.8. Reversals, second ids, news before its invoice, and one sum for own invoices.
     Formats {
         log_entry: 11,
         ledger: 12,
@@ -93,6 +93,9 @@ pub const NEXT_CALLS: u32 = 8;
 
 /// The first release with reversals, second ids, and news that comes before its invoice.
 pub const LATER_NEWS: u32 = 8;
+
+/// The first release in which one sum says what an own invoice is owed.
+pub const ONE_SUM: u32 = 8;
 
 /// The newest release that this program understands.
 pub const RELEASE: u32 = RELEASES.len() as u32;

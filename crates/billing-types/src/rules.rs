@@ -184,7 +184,7 @@ mod switch {
         // The ledger: an application's changes of its invoice.
         /// A Begin with a lower version than the highest gets no permission, and corrects nothing.
         LowerVersionIsOutdated,
-        /// A paid invoice is listed if its highest version has another debt.
+        /// A paid invoice is listed if its highest version has another debt, or a sum is open.
         PaidInvoiceChangeIsListed,
         /// An application's cancellation holds for an invoice that no Begin has stated yet.
         EarlyCancellationHolds,

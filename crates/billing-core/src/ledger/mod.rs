@@ -221,6 +221,8 @@ struct ActContext {
     at: Option<WallTime>,
     day: Option<Day>,
     even_if_paid: bool,
+    /// The cancellation may be a late copy of one that a person has lifted.
+    may_be_repeat: bool,
 }
 
 impl ApplyContext {
@@ -370,7 +372,11 @@ impl Ledger {
         if self.release < JOURNAL {
             return self.run_as_released(command);
         }
+        let had_one_sum = self.has(Addition::OneSum);
         let result = self.run_and_note(command);
+        if !had_one_sum && self.has(Addition::OneSum) {
+            self.convert_own_invoices();
+        }
         self.context.origin = Origin::Program;
         self.context.act = ActContext::default();
         self.context.evidence = None;

@@ -120,6 +120,8 @@ fn action(action: &Action) -> String {
         Action::AnswerEntry { entry, .. } => format!("answer about {entry}"),
         Action::ResolveOn { .. } => "resolve with a date".to_owned(),
         Action::CheckLateReturn { .. } => "check late return".to_owned(),
+        Action::GiveUp { amount, .. } => format!("give up {amount}"),
+        Action::Reopen { amount, .. } => format!("reopen for {amount}"),
         Action::StateTotal { total, other, .. } => format!("state {total} with {other}"),
     };
     format!("{what} on {}", action.invoice())

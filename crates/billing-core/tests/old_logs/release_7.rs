@@ -62,7 +62,7 @@ fn required_commands() -> Vec<String> {
             AcceptRise DecideVoidRow AcceptNewRules AcceptRepeats ConfirmDue StateTotal
             CheckFailedRefunds
             // Release 8 has added them.
-            AnswerEntry ResolveOn
+            AnswerEntry ResolveOn GiveUp Reopen
         }
     );
     let changes = required!("ChangeOwnInvoice", OwnChange { Cancel Retry Transfer CreditNote });

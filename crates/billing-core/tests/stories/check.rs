@@ -181,6 +181,7 @@ impl Play {
             ["questions", "of", id, ..] => {
                 assert_eq!(self.questions(id), split(command).1, "{command}");
             }
+            ["sum", "of", id, ..] => assert_eq!(self.sum(id), split(command).1, "{command}"),
             ["needs", "of", id, ..] => assert_eq!(self.needs(id), split(command).1, "{command}"),
             [
                 "look" | "time" | "ticks" | "events" | "balance" | "entries" | "objects" | "mode"

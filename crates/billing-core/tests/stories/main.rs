@@ -38,6 +38,8 @@ mod own_charges;
 mod own_invoices;
 mod own_payments;
 mod own_permissions;
+mod own_sum;
+mod own_sum_upgrade;
 mod random_own;
 mod restore;
 mod returns;

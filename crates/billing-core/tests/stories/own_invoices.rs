@@ -6,8 +6,13 @@ use crate::check::{Play, check};
 
 /// Plays a story after Ana has got a permission for version 1, which is 49.
 fn check_permitted(story: &str) {
+    check_permitted_in("7", story);
+}
+
+/// Plays such a story only in these releases. Until release 7, a version's total waits for a payment.
+fn check_permitted_in(releases: &str, story: &str) {
     check(&format!(
-        "from release 7
+        "from release {releases}
          0s  ana asks inv of 49 version 1 => L.1.inv of 49 within 60000 ms, token 1
          {story}"
     ));
@@ -52,35 +57,41 @@ fn a_holder_of_the_lease_may_bring_a_higher_version() {
 }
 
 #[test]
-fn the_highest_version_waits_for_the_end_of_the_attempt() {
-    check_permitted(
-        "
-         0s  ben asks inv of 60 version 3  => held by ana; total 49
-         0s  cyd asks inv of 54 version 2  => outdated by version 3; total 49
+fn the_highest_version_is_charged_after_the_end_of_the_attempt() {
+    for (releases, total) in [("7 until 7", 49), ("8", 60)] {
+        check_permitted_in(
+            releases,
+            &format!(
+                "
+         0s  ben asks inv of 60 version 3  => held by ana; total {total}
+         0s  cyd asks inv of 54 version 2  => outdated by version 3; total {total}
          0s  case of inv                   => running
          0s  ana finishes inv/1 declined wait 1s token 1 => not before 1000 ms; total 60
          2s  ben asks inv of 60 version 3  => L.2.inv of 60 within 60000 ms, token 2
-    ",
-    );
+    "
+            ),
+        );
+    }
 }
 
 #[test]
 fn an_operators_answer_lets_the_waiting_version_count() {
-    check_permitted(
+    for (releases, total) in [("7 until 7", 49), ("8", 54)] {
+        check_permitted_in(releases, &format!(
         "
          0s  ana finishes inv/1 unknown ended token 1 => unknown: L.1.inv of ana, look up in 360000 ms; total 49
-         1h  ben asks inv of 54 version 2   => unknown: L.1.inv of ana, look up in 0 ms; total 49
+         1h  ben asks inv of 54 version 2   => unknown: L.1.inv of ana, look up in 0 ms; total {total}
          1h  op resolves inv/1 not charged  => PENDING
          1h  balance of inv                 => PENDING, owed 54, due 54
-    ",
-    );
+    "));
+    }
 }
 
 #[test]
 fn no_holder_continues_the_key_of_a_debt_that_has_changed() {
     check(
         "
-        from release 7
+        from release 7 until 7
          0s  ana asks inv of 49 version 1 keys 1d     => L.1.inv of 49 within 60000 ms, token 1
          0s  ana finishes inv/1 unknown ended token 1 => not before 1000 ms; total 49
          1h  ben asks inv of 20 version 2 keys 1d     => unknown: L.1.inv of ana, look up in 82440000 ms; total 49
@@ -91,7 +102,8 @@ fn no_holder_continues_the_key_of_a_debt_that_has_changed() {
 
 #[test]
 fn a_debit_that_succeeds_leaves_the_invoice_paid_and_listed() {
-    check_permitted(
+    check_permitted_in(
+        "7 until 7",
         "
          0s  ana finishes inv/1 pending id P1 token 1 => pending: P1 of L.1.inv; total 49
          1d  ben asks inv of 54 version 2   => pending: P1 of L.1.inv; total 49
@@ -113,7 +125,8 @@ fn a_debit_that_succeeds_leaves_the_invoice_paid_and_listed() {
 
 #[test]
 fn after_a_return_a_fee_that_may_be_billed_elsewhere_is_a_question() {
-    check_permitted(
+    check_permitted_in(
+        "7 until 7",
         "
          0s  ana finishes inv/1 charged id P1 token 1 => paid by P1; total 49
          1d  ben asks inv of 54 version 2        => paid by P1; total 49
@@ -129,16 +142,21 @@ fn after_a_return_a_fee_that_may_be_billed_elsewhere_is_a_question() {
 
 #[test]
 fn after_a_return_the_newest_total_is_charged() {
-    check_permitted(
-        "
+    for (releases, total) in [("7 until 7", 49), ("8", 54)] {
+        check_permitted_in(
+            releases,
+            &format!(
+                "
          0s  ana finishes inv/1 charged id P1 token 1 => paid by P1; total 49
-         1d  ben asks inv of 54 version 2        => paid by P1; total 49
+         1d  ben asks inv of 54 version 2        => paid by P1; total {total}
          2d  web tells inv P1 returned R1 of 49  => needs a person: FAILED; total 54
          2d  case of inv                         => money_returned
          2d  ben changes inv retry card-2        => not before 0 ms; 54 due
          2d  ben asks inv of 54 version 2        => L.2.inv of 54 within 60000 ms, token 2
-    ",
-    );
+    "
+            ),
+        );
+    }
 }
 
 #[test]
@@ -207,19 +225,24 @@ fn no_version_and_no_change_touches_an_invoice_of_the_workers() {
 
 #[test]
 fn a_fee_on_a_fully_credited_invoice_is_listed_until_it_is_cancelled() {
-    check_permitted(
-        "
+    for (releases, total) in [("7 until 7", 49), ("8", 54)] {
+        check_permitted_in(
+            releases,
+            &format!(
+                "
          0s  ana finishes inv/1 declined wait 1s token 1 => not before 1000 ms; total 49
          1s  ana changes inv credit C1 of 49 => cancelled; 0 due
          1s  case of inv                     => finished
-         2s  ben asks inv of 54 version 2    => cancelled; total 49
+         2s  ben asks inv of 54 version 2    => cancelled; total {total}
          2s  case of inv                     => invoice_changed
          3s  op cancels inv                  => CANCELLED
          3s  case of inv                     => finished
          4s  op strikes C1 of inv            => CANCELLED
-         2h  ben asks inv of 54 version 2    => cancelled; total 49
-    ",
-    );
+         2h  ben asks inv of 54 version 2    => cancelled; total {total}
+    "
+            ),
+        );
+    }
 }
 
 /// The guide splits an invoice into instalments in this way.
@@ -246,7 +269,7 @@ fn a_cancellation_before_the_first_begin_holds() {
          0s  ana changes inv cancel        => cancelled; 0 due
          0s  ana changes inv cancel        => cancelled; 0 due
          1s  ben asks inv of 49 version 1  => cancelled; total 49
-         1s  ben asks inv of 54 version 2  => cancelled; total 49
+         1s  ben asks inv of 49 version 2  => cancelled; total 49
          1s  ana changes inv retry card-2  => cancelled; 0 due
          1s  case of inv                   => finished
     ",

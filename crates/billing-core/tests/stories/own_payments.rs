@@ -770,7 +770,7 @@ fn a_cancellation_or_a_transfer_is_kept_until_the_outcome() {
          1d  op records transfer T1 of 30 on inv => WAITING
          2d  web tells inv P1 succeeded          => needs a person: REVIEW
              alarm: inv P1: charged a second time
-         2d  step of inv                         => Refund 30, P1
+         2d  balance of inv                      => REVIEW, owed 80, paid 110, to refund 30
     ",
     );
 }

@@ -73,7 +73,7 @@ fn an_undone_join_asks_again() {
     tell(&mut play, &[SECOND, JOIN]);
     assert_eq!(end(&play), PAID);
     let journal = play.view("inv").unwrap().journal.unwrap();
-    let number = journal.undoable.last().unwrap().number;
+    let number = play.story_number("inv", journal.undoable.last().unwrap());
     tell(&mut play, &[&format!("clerk undoes {number} on inv")]);
     assert_eq!(end(&play), ASKED);
     assert_eq!(play.questions("inv"), "C1 SecondId");

@@ -10,7 +10,7 @@ use crate::entry::PayingCustomer;
 use crate::ids::*;
 use crate::journal::{DisputeStage, EntryDate};
 use crate::lost_change::LostChange;
-use crate::release::{JOURNAL, LATER_NEWS, OWN_PAYMENTS, TOTALS};
+use crate::release::{JOURNAL, LATER_NEWS, ONE_SUM, OWN_PAYMENTS, TOTALS};
 use crate::row_question::VoidRowAnswer;
 
 /// An operator's action on an invoice's money. A repeat changes nothing, or is refused for its
@@ -117,6 +117,18 @@ pub enum Action {
         resolve: ResolveCharge,
         date: EntryDate,
     },
+    /// Gives up the open sum of a PAID or CANCELLED own invoice.
+    GiveUp {
+        invoice: InvoiceId,
+        /// The sum as the operator has seen it. The ledger refuses another one.
+        amount: AmountMinor,
+    },
+    /// Makes this amount due on a PAID or CANCELLED own invoice, and gives up the rest.
+    Reopen {
+        invoice: InvoiceId,
+        amount: AmountMinor,
+        reason: Option<Evidence>,
+    },
 }
 
 impl Action {
@@ -125,6 +137,7 @@ impl Action {
     pub fn min_release(&self) -> u32 {
         match self {
             Self::AnswerEntry { .. } | Self::ResolveOn { .. } => LATER_NEWS,
+            Self::GiveUp { .. } | Self::Reopen { .. } => ONE_SUM,
             Self::CheckLookUp { .. } | Self::CheckLateReturn { .. } => OWN_PAYMENTS,
             Self::StateTotal { .. } | Self::Defer { .. } | Self::CheckFailedRefunds { .. } => {
                 TOTALS
@@ -150,6 +163,7 @@ impl Action {
             Self::StateTotal { invoice, .. } | Self::Defer { invoice, .. } => invoice,
             Self::CheckFailedRefunds { invoice } | Self::AnswerEntry { invoice, .. } => invoice,
             Self::CheckLookUp { invoice } | Self::CheckLateReturn { invoice } => invoice,
+            Self::GiveUp { invoice, .. } | Self::Reopen { invoice, .. } => invoice,
         }
     }
 }

@@ -11,6 +11,7 @@ use crate::ids::WallTime;
 use crate::ledger::Ledger;
 use crate::ledger::attempt::attempts::MANUAL;
 use crate::ledger::legacy::Addition;
+use crate::ledger::money::account::Account;
 use crate::ledger::query::ages::attempted_or_due_at;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::{
@@ -20,6 +21,7 @@ use crate::limits::{
 use crate::order::{Order, OrderStage};
 use crate::own_payment::{Pending, TrackedPayment};
 use crate::reply::InvoiceStatus;
+use crate::rule;
 
 impl Ledger {
     /// Returns the invoice's case at the time `wall`, or None if it is finished or only leased.
@@ -39,7 +41,7 @@ impl Ledger {
         let is_deferred = invoice.deferred_until() > wall
             && invoice.unresolved_attempt().is_none()
             && !(self.has(Addition::DeferredQuestions) && invoice.awaits_answer());
-        match invoice.phase {
+        let case = match invoice.phase {
             Phase::Paid | Phase::Cancelled => None,
             Phase::Review(_) => Some(Collection::NeedsPerson(PersonReason::Question)),
             // It becomes FAILED when its attempt ends.
@@ -53,7 +55,11 @@ impl Ledger {
             Phase::Failed => Some(failed_case(invoice, wall)),
             Phase::Ready if invoice.has_own_charges() => Some(self.own_case(invoice, wall)),
             Phase::Ready => Some(self.open_case(invoice, workers, wall)),
+        };
+        if case == Some(Collection::Running) && invoice.awaits_payment_for_version() {
+            return Some(Collection::NeedsPerson(PersonReason::InvoiceChanged));
         }
+        case
     }
 
     /// Whether the invoice is listed for a person now.
@@ -233,11 +239,16 @@ impl Invoice {
             .has_finding
             .filter(|()| !matches!(self.phase, Phase::Review(_)));
         let failed_refunds = self.extension.failed_refunds.as_ref();
-        let is_one_too_many = self.is_settled() && self.has_pending_payment();
         let has_unrecorded = !self.unrecorded_news().is_empty();
+        let account = self.has_journal().then(|| self.account());
+        let sum = account.as_ref().and_then(|account| account.sums.own);
+        let is_overpaid = sum.is_some_and(|sum| sum.open < 0);
+        let is_one_too_many = self.has_pending_payment() && (self.is_settled() || is_overpaid);
         has_unrecorded
             .then_some(PersonReason::UnrecordedNews)
-            .or(self.money_matter())
+            .or(account
+                .as_ref()
+                .and_then(|account| self.money_matter(account)))
             .or(self
                 .asks_about_early_news()
                 .then_some(PersonReason::Question))
@@ -252,6 +263,7 @@ impl Invoice {
             .or(finding.map(|()| PersonReason::ReconcileFinding))
             .or(failed_refunds.map(|_| PersonReason::RefundFailed))
             .or(self.has_late_return().then_some(PersonReason::LateReturn))
+            .or(account.and_then(|account| self.open_sum_matter(&account)))
     }
 
     /// Returns since when only the customer can help an invoice with this reason. None: the merchant
@@ -269,14 +281,24 @@ impl Invoice {
         }
     }
 
-    fn money_matter(&self) -> Option<PersonReason> {
-        if !self.has_journal() {
-            return None;
+    /// Returns the reason for the open sum of a PAID or CANCELLED own invoice. Both have one advice.
+    fn open_sum_matter(&self, account: &Account) -> Option<PersonReason> {
+        let is_open = self.is_settled() && account.sums.uncollected() > 0;
+        if !is_open || !rule!(PaidInvoiceChangeIsListed) {
+            None
+        } else if self.phase == Phase::Cancelled && account.has_lost_money() {
+            Some(PersonReason::LateReturn)
+        } else {
+            Some(PersonReason::InvoiceChanged)
         }
-        let account = self.account();
-        let is_asked = matches!(self.phase, Phase::Review(_)) && !account.awaits_dispute();
+    }
+
+    fn money_matter(&self, account: &Account) -> Option<PersonReason> {
+        let is_asked = matches!(self.phase, Phase::Review(_))
+            && !account.awaits_dispute()
+            && !self.asks_only_about_version();
         // A FAILED invoice is listed for its own reason.
-        let asks_total = self.phase != Phase::Failed && self.asks_for_total(&account);
+        let asks_total = self.phase != Phase::Failed && self.asks_for_total(account);
         if is_asked || asks_total || account.balance.gap > 0 {
             Some(PersonReason::Question)
         } else if !account.book.open_disputes.is_empty() {

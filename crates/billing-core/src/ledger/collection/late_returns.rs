@@ -1,4 +1,4 @@
-//! Tells a person that money has gone back from a cancelled invoice. Changes no money.
+//! Tells a person that money has gone back from a worker's cancelled invoice. Changes no money.
 //!
 //! A cancellation gives up all that is unpaid, so no sum shows such a loss. For example, an invoice
 //! of 49 is cancelled with 30 paid, and a bank then returns the 30. Nothing is due, although the
@@ -21,6 +21,9 @@ impl Ledger {
         account: &Account,
         owed_before: u64,
     ) {
+        if account.book.has_one_sum {
+            return;
+        }
         let owed = account.balance.owed;
         let kept = invoice.extension.kept_before_return;
         let is_late_return =
@@ -33,12 +36,14 @@ impl Ledger {
         }
     }
 
-    /// Ends that need. Changes nothing without it.
+    /// Ends that need, or gives up the open sum of an own invoice. Changes nothing without either.
     pub(in crate::ledger) fn check_late_return(
         &mut self,
         invoice: &mut InvoiceHandle,
     ) -> Result<Reply, Rejection> {
-        if invoice.has_late_return() {
+        if invoice.has_one_sum() {
+            self.give_up_open_sum(invoice)?;
+        } else if invoice.has_late_return() {
             invoice.change().extension.kept_before_return = None;
             self.audit_decision(&invoice.id, "a person has given up the returned money");
         }

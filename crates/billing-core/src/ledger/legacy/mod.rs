@@ -3,6 +3,7 @@
 //! an upgrade is finished. Never change their effect.
 //!
 //! `conversion.rs` gives their records a journal, and `either.rs` reads a record with or without one.
+//! `own_flags.rs` gives an own invoice of release 7 its waivers.
 //!
 //! All other rules are shared. Where an earlier release lacks one step in the middle of a shared
 //! rule, that step is an [`Addition`].
@@ -11,6 +12,7 @@ mod branches;
 pub(super) mod causes;
 mod conversion;
 mod either;
+mod own_flags;
 mod records;
 mod release_2;
 mod release_3;
@@ -22,7 +24,8 @@ use super::Ledger;
 use crate::command::Command;
 use crate::rejection::Rejection;
 use crate::release::{
-    BALANCES, DEBTS, JOURNAL, LATER_NEWS, NEXT_CALLS, OWN_PAYMENTS, TOTALS, UNNAMED_PAYMENTS,
+    BALANCES, DEBTS, JOURNAL, LATER_NEWS, NEXT_CALLS, ONE_SUM, OWN_PAYMENTS, TOTALS,
+    UNNAMED_PAYMENTS,
 };
 use crate::reply::Reply;
 
@@ -71,6 +74,8 @@ pub(super) enum Addition {
     MissingMethods,
     /// The state of an own invoice says when to call again, and whether a person is needed.
     NextCalls,
+    /// An own invoice has one sum, and a version's total counts at once.
+    OneSum,
     /// An operator can keep each late payment of a cancelled invoice, up to its total.
     OwedAfterCancellation,
     /// An own attempt follows its holders and keeps its key after "not sent", a refused Begin uses
@@ -136,6 +141,7 @@ impl Ledger {
             Addition::KeptPayments | Addition::LateDeclines | Addition::StoredOwners => DEBTS,
             Addition::LaterNews => LATER_NEWS,
             Addition::NextCalls => NEXT_CALLS,
+            Addition::OneSum => ONE_SUM,
             Addition::GuessedAmounts | Addition::UnnamedPayments => UNNAMED_PAYMENTS,
         };
         self.release >= since

@@ -4,9 +4,13 @@
 //! The same facts give the same sums in any order, or a question. While a question is open, the
 //! invoice is in REVIEW, and the balance shows only what every answer would give.
 
-use super::balance::{Reading, Sums, least_unpaid_since};
+use super::balance::Reading;
 use super::book::{Book, Line, Returned, standing_facts};
-use super::refunds::Purposes;
+use super::gap::least_unpaid_since;
+use super::own_sum::was_given_up_in_vain;
+use super::purposes::Purposes;
+use super::sums::Sums;
+use super::{goodwill, refunds};
 use crate::currency::Currency;
 use crate::entry::{Balance, EntryKind, Row, VoidReason};
 use crate::ids::{AmountMinor, InvoiceId, Reference};
@@ -39,7 +43,7 @@ pub(crate) enum Question {
     /// Why we charged more than the debt. A restore may have lost a correction.
     AboveDebt,
     /// Whether the merchant keeps a payment that is dated before the cancellation, and was
-    /// reported after it.
+    /// reported after it. On an own invoice, also one whose return was given up and then reversed.
     PaidBeforeCancellation,
     /// Whether a refund has returned an overpayment, or was a gift.
     RefundPurpose,
@@ -91,23 +95,24 @@ impl Account {
         let reading = Reading::new(journal, currency, |_| true);
 
         // 2. What each refund was for, at the least and at the most, and the sums for both.
-        let purposes = Purposes::new(journal, &reading.book);
+        let purposes = if reading.book.has_one_sum {
+            goodwill::purposes(journal, &reading.book)
+        } else {
+            refunds::purposes(journal, &reading.book)
+        };
         let Purposes { least, most, .. } = &purposes;
         let sums = reading.sums(most);
         let mut balance = sums.balance;
-        let if_gifts = if least == most {
-            balance
-        } else {
-            reading.sums(least).balance
-        };
+        let if_gifts = (least != most).then(|| reading.sums(least));
+        let if_gifts = if_gifts.as_ref().unwrap_or(&sums);
 
         // 3. The questions.
         let mut questions = entry_questions(&reading, &sums, most);
-        if (if_gifts.due, if_gifts.to_refund) != (balance.due, balance.to_refund) {
+        if if_gifts.outcome() != sums.outcome() {
             let unclear = reading
                 .book
                 .refunds()
-                .filter(|line| least.by(line) != most.by(line));
+                .filter(|line| least.by(line) < most.by(line));
             questions.extend(unclear.map(|line| (line.id().clone(), Question::RefundPurpose)));
         }
 
@@ -124,8 +129,8 @@ impl Account {
         questions.extend(by_others.map(|line| (line.id().clone(), Question::OtherCustomer)));
 
         // 4. The sums that hold for every answer.
-        balance.due = balance.due.min(if_gifts.due);
-        balance.to_refund = balance.to_refund.min(if_gifts.to_refund);
+        balance.due = balance.due.min(if_gifts.balance.due);
+        balance.to_refund = balance.to_refund.min(if_gifts.balance.to_refund);
         // What the merchant has kept moves no money, so it is worth no question. The dates decide.
         let mut covered = sums.covered;
         if least != most {
@@ -225,6 +230,9 @@ impl Account {
 
     /// Whether payments cover the debt. If nothing is due otherwise, the invoice is CANCELLED.
     pub fn is_paid(&self) -> bool {
+        if self.book.has_one_sum {
+            return self.sums.is_own_paid;
+        }
         let whole = self.sums.whole;
         let owed = self.balance.owed;
         let is_covered = match self.book.accepted {
@@ -275,6 +283,18 @@ impl Account {
             && self.questions.len() == self.asked(Question::PaidBeforeCancellation).count()
             && balance.to_refund > 0
             && balance.paid <= self.sums.whole + balance.refunded
+    }
+
+    /// Whether the money has paid an own invoice, and is only too much because its total has fallen.
+    pub fn is_above_lower_total(&self) -> bool {
+        let balance = &self.balance;
+        let totals = self.book.statements.iter().map(|total| total.amount);
+        let highest = totals.max().unwrap_or(0).saturating_sub(balance.credited);
+        self.book.has_one_sum
+            && self.book.cancellation.is_none()
+            && self.questions.len() == self.asked(Question::RefundPurpose).count()
+            && highest > self.sums.whole
+            && (self.sums.whole..=highest).contains(&balance.paid)
     }
 
     /// Whether the row has a total, and has given up its rest.
@@ -452,12 +472,17 @@ fn entry_questions(
     let book = &reading.book;
     let question = |line: &Line| {
         let is_unclear = sums.row.iter().any(|row| row.unclear.contains(line.id()));
-        let is_late_for_cancellation = book.cancellation.is_some_and(|cancellation| {
-            line.is_from_outside()
-                && cancellation.has_missed(line)
-                && !line.is_kept
-                && sums.balance.to_refund > 0
-        });
+        let is_late_for_cancellation = sums.balance.to_refund > 0
+            && match sums.own {
+                Some(own) => {
+                    line.kind().is_money_in()
+                        && own.given_up > 0
+                        && was_given_up_in_vain(book, line)
+                }
+                None => book.cancellation.is_some_and(|cancellation| {
+                    line.is_from_outside() && cancellation.has_missed(line) && !line.is_kept
+                }),
+            };
         doubt_that_matters(reading, sums, returned, line)
             .or(is_unclear.then_some(Question::Uncounted))
             .or(is_late_for_cancellation.then_some(Question::PaidBeforeCancellation))

@@ -9,51 +9,24 @@
 //! ```
 //!
 //! So a refund that was a gift is never due again. A row without a total may leave open how much is
-//! owed. Then the least is charged, and only money above the most is refunded.
+//! owed. Then the least is charged, and only money above the most is refunded. An own invoice has
+//! the simpler sums of `own_sum.rs`.
 
 use super::book::{Book, Cancellation, Line, Returned, standing_facts};
+use super::gap::shortfall;
+use super::own_sum;
+use super::sums::Sums;
 use crate::currency::Currency;
-use crate::entry::{Balance, EntryKind};
-use crate::journal::{Doubt, Fact};
+use crate::entry::Balance;
+use crate::journal::Fact;
 use crate::ledger::rows::debt_with_total::kept_with_total;
-use crate::ledger::rows::debt_without_total::{RowDebt, RowHistory};
-use crate::reply::InvoiceStatus;
-use crate::rule;
+use crate::ledger::rows::debt_without_total::RowHistory;
 
 /// The facts that count, with the history of the invoice's row if it has one.
 #[derive(Clone, Default)]
 pub(crate) struct Reading {
     pub book: Book,
     pub row: Option<RowHistory>,
-}
-
-/// A [`Balance`] with the sums that only the rules need.
-#[derive(Clone, Default)]
-pub(crate) struct Sums {
-    pub balance: Balance,
-    /// What would be owed without a cancellation or an operator's decision.
-    pub whole: u64,
-    /// `Balance::paid` without the overpayments that were refunded.
-    pub covered: u64,
-    /// The gap, also if a cancellation has given it up.
-    pub shortfall: u64,
-    pub row: Option<RowDebt>,
-}
-
-impl Sums {
-    /// The part of the whole debt that no money covers.
-    pub fn lacking(&self) -> u64 {
-        self.whole
-            .saturating_sub(self.covered)
-            .max(self.balance.due)
-    }
-
-    /// The money above the least that is owed. Unlike the sum to refund, it includes payments that
-    /// a row may count.
-    pub fn excess(&self) -> u64 {
-        let balance = &self.balance;
-        balance.paid.saturating_sub(balance.refunded + balance.owed)
-    }
 }
 
 impl Reading {
@@ -78,6 +51,9 @@ impl Reading {
         let Some(debt) = book.debt() else {
             return Sums::default();
         };
+        if book.has_one_sum {
+            return own_sum::sums(book, returned);
+        }
         let total = book.stated_total();
         let debt = total.map_or(debt, |total| total.total);
         // A person's total is net of all credit notes.
@@ -137,6 +113,8 @@ impl Reading {
             covered,
             shortfall,
             row,
+            own: None,
+            is_own_paid: false,
         }
     }
 }
@@ -157,74 +135,4 @@ fn kept_by(book: &Book, cancellation: Cancellation, returned: &Returned) -> u64 
         .map(Line::worth)
         .sum::<u64>()
         .saturating_sub(given_back.map(|refund| returned.by(refund)).sum())
-}
-
-/// The gap: what stays unpaid after a payment of ours that came before the debt was stated, or
-/// before a PAID invoice was corrected. Both happen only after a restore.
-///
-/// Each payment of ours took all that was due. If we charged 6 and the debt is 10, the restore has
-/// lost a transfer or credit note of 4. Those 4 are not charged, unless an operator says that the
-/// debt has risen since.
-fn shortfall(book: &Book, returned: &Returned, whole: u64) -> u64 {
-    let statements = &book.statements;
-    let nth = statements
-        .iter()
-        .rposition(|statement| statement.status == InvoiceStatus::Paid)
-        .unwrap_or(0);
-    if book.shortfall_owed_at > Some(statements[nth].position) {
-        return 0;
-    }
-    let is_foreign = |line: &Line| {
-        matches!(
-            line.doubt,
-            Some((Doubt::OtherDebt | Doubt::NotSubmitted, _))
-        )
-    };
-    let ours = book
-        .payments()
-        .filter(|line| line.posting.own && !is_foreign(line))
-        .filter(|line| line.position < statements[nth].position)
-        .max_by_key(|line| line.at());
-    // A later rise of the debt is due.
-    let lowest = statements[nth..].iter().map(|later| later.amount).min();
-    let rise = book.debt().unwrap_or(0) - lowest.unwrap_or(0);
-    match ours {
-        Some(payment) if rule!(GapNeverCharged) => {
-            least_unpaid_since(book, returned, payment, whole.saturating_sub(rise))
-        }
-        _ => 0,
-    }
-}
-
-/// The least that was unpaid of `whole` at any date from this payment on. So later money lowers it,
-/// and a later dispute does not raise it again.
-pub(super) fn least_unpaid_since(
-    book: &Book,
-    returned: &Returned,
-    payment: &Line,
-    whole: u64,
-) -> u64 {
-    let effect = |line: &Line| match line.kind() {
-        EntryKind::Payment | EntryKind::Transfer => {
-            line.amount.saturating_sub(line.moved).cast_signed()
-        }
-        EntryKind::CreditNote => line.amount.cast_signed(),
-        EntryKind::Refund { .. } => -returned.by(line).cast_signed(),
-        EntryKind::Dispute { .. } => -line.amount.cast_signed(),
-    };
-    let is_later =
-        |line: &&Line| line.at() > payment.at() || line.kind().payment() == Some(payment.id());
-    let (mut later, earlier): (Vec<_>, Vec<_>) = book.counted().partition(is_later);
-    // At the same time, a loss comes first, so that less is charged.
-    later.sort_by_key(|line| (line.at(), effect(line) > 0));
-
-    let credited: u64 = book.credit_notes().map(|note| note.amount).sum();
-    let mut unpaid =
-        (whole + credited).cast_signed() - earlier.into_iter().map(effect).sum::<i64>();
-    let mut least = unpaid;
-    for line in later {
-        unpaid -= effect(line);
-        least = least.min(unpaid);
-    }
-    least.max(0).unsigned_abs()
 }

@@ -5,7 +5,7 @@ use crate::books::RowTotal;
 use crate::currency::Currency;
 use crate::entry::{EntryKind, PayingCustomer, VoidReason};
 use crate::ids::{AmountMinor, InvoiceId, Reference, WallTime};
-use crate::journal::{Doubt, EntryDate, Fact, FactKind, OpenDispute, Origin, Posting};
+use crate::journal::{Doubt, EntryDate, Fact, FactKind, OpenDispute, Origin, Posting, Waiver};
 use crate::lost_change::{LostChange, LostChangeKind};
 use crate::reply::InvoiceStatus;
 use crate::row_question::VoidRowAnswer;
@@ -192,6 +192,18 @@ pub(crate) struct Statement {
     pub position: usize,
     pub amount: u64,
     pub status: InvoiceStatus,
+    /// A higher version of an own invoice has brought it.
+    pub is_version: bool,
+}
+
+/// A waiver that is not undone.
+#[derive(Clone)]
+pub(crate) struct WaiverLine {
+    pub waiver: Waiver,
+    pub position: usize,
+    pub at: Option<WallTime>,
+    /// The position of the fact that has lifted its cancellation.
+    pub ended_at: Option<usize>,
 }
 
 /// The newest total of a row.
@@ -226,6 +238,12 @@ pub(crate) struct Book {
     pub shortfall_owed_at: Option<usize>,
     /// It replaces the statements and the reports of the row.
     pub total: Option<TotalLine>,
+    /// `own_sum.rs` has the invoice's sums, and no cancellation or accepted sum overrides them.
+    pub has_one_sum: bool,
+    /// The oldest first.
+    pub waivers: Vec<WaiverLine>,
+    /// The positions at which a person has made a paid or cancelled invoice due again.
+    pub reopened_at: Vec<usize>,
 }
 
 impl Book {
@@ -256,7 +274,9 @@ impl Book {
                 position,
                 amount: amount.get(),
                 status: fact.status,
+                is_version: fact.origin == Origin::Ledger,
             }),
+            FactKind::OneSum => self.has_one_sum = true,
             FactKind::Entry(posting) => self.add_line(position, fact.origin, posting),
             FactKind::Corrected {
                 entry,
@@ -329,6 +349,7 @@ impl Book {
             | FactKind::Inquiry { .. }
             | FactKind::Chargeback(_)
             | FactKind::SamePayment { .. }
+            | FactKind::Waived(_)
             | FactKind::Undone { .. } => {}
         }
     }
@@ -532,6 +553,11 @@ impl Book {
     fn read_decision(&mut self, position: usize, fact: &Fact) {
         if self.lifts_cancellation(position, fact) || fact.kind == FactKind::RowReturned {
             self.cancellation = None;
+            for line in &mut self.waivers {
+                if line.waiver.is_of_cancellation {
+                    line.ended_at.get_or_insert(position);
+                }
+            }
         }
         if self.confirms_entries(fact) {
             for line in &mut self.lines {
@@ -575,6 +601,11 @@ impl Book {
                     self.lost_change = Some(LostChange::clone(change));
                 }
             }
+            FactKind::Waived(ref waiver) => self.read_waiver(position, fact.recorded_at, waiver),
+            // The retry of a FAILED invoice has this fact too.
+            FactKind::Requeued if fact.status != InvoiceStatus::Failed => {
+                self.reopened_at.push(position);
+            }
             FactKind::LostChangeEnded { .. } => self.lost_change = None,
             FactKind::ShortfallOwed { .. } => self.shortfall_owed_at = Some(position),
             FactKind::Total(ref total) => self.read_total(position, fact.recorded_at, total),
@@ -592,6 +623,39 @@ impl Book {
             }
             _ => {}
         }
+    }
+
+    /// Takes a waiver, unless its cancellation is undone, or the payment that it keeps is void.
+    fn read_waiver(&mut self, position: usize, at: Option<WallTime>, waiver: &Waiver) {
+        let is_undone = waiver.is_of_cancellation && self.cancellation.is_none();
+        if !is_undone && !waiver.kept.as_ref().is_some_and(|id| self.is_void(id)) {
+            self.waivers.push(WaiverLine {
+                waiver: waiver.clone(),
+                position,
+                at,
+                ended_at: None,
+            });
+        }
+    }
+
+    /// The waivers that still count.
+    pub fn standing_waivers(&self) -> impl Iterator<Item = &WaiverLine> + Clone {
+        self.waivers.iter().filter(|line| line.ended_at.is_none())
+    }
+
+    /// Whether the entry has no date of its own. It then has none, the time of its report, or the
+    /// date of the return or the refund that has named it first.
+    pub fn has_assumed_date(&self, journal: &[Fact], line: &Line) -> bool {
+        let Some(date) = line.posting.date else {
+            return true;
+        };
+        let recorded_at = journal[line.position].recorded_at;
+        let is_implied_by = |back: &Line| {
+            back.kind().payment() == Some(line.id())
+                && back.posting.date == Some(date)
+                && journal[back.position].recorded_at == recorded_at
+        };
+        (date.day.is_none() && recorded_at == Some(date.at)) || self.lines.iter().any(is_implied_by)
     }
 
     /// Takes a row's total. It ends the cancellation by a closed row, and new sums replace an accepted
@@ -787,6 +851,11 @@ impl Returned {
         }
         let found = self.0.iter().find(|(id, _)| id == refund.id());
         found.map_or(0, |(_, returned)| refund.amount.min(*returned))
+    }
+
+    /// What all refunds have returned.
+    pub fn total(&self) -> u64 {
+        self.0.iter().map(|(_, returned)| returned).sum()
     }
 
     /// How much of this payment went back because it was too much.

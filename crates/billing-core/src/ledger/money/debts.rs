@@ -149,27 +149,37 @@ impl Ledger {
             Ok(()) if known.priority == submit.priority => return Ok(UNCHANGED),
             Ok(()) => {}
         }
-        invoice.check_room()?;
         let before = known.clone();
+        let mut submit = submit.clone();
+        if !is_free {
+            submit.priority = before.priority;
+        }
+        self.store_correction(invoice, &before, &submit)
+    }
+
+    /// Replaces the debt `before`. The caller must have checked that the change is allowed.
+    pub(crate) fn store_correction(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        before: &Submission,
+        submit: &SubmitInvoice,
+    ) -> Result<Reply, Rejection> {
+        invoice.check_room()?;
         if before.customer != submit.customer {
             let former = invoice.former_payers_after(&submit.customer)?;
             invoice.change().extension.former_payers = Some(former);
         }
         self.context.newly_due.push(invoice.id.clone());
         invoice.change().extension.stated_by_request = None;
-        let mut submit = submit.clone();
-        if !is_free {
-            submit.priority = before.priority;
-        }
-        invoice.change().extension.stated = Some(Stated {
+        invoice.change().extension.stated = invoice.stated().map(|stated| Stated {
             revision: stated.revision.saturating_add(1),
             has_due_date: submit.due_at.map(|_| true).or(stated.has_due_date),
             ..stated
         });
         if invoice.is_untouched() {
-            return Ok(self.store_debt(invoice, &submit));
+            return Ok(self.store_debt(invoice, submit));
         }
-        self.correct_late(invoice, &before, &submit);
+        self.correct_late(invoice, before, submit);
         Ok(Reply::Corrected)
     }
 
@@ -429,7 +439,7 @@ impl Invoice {
 
     /// Writes `amount` into the attempts that have none, and so stand for the invoice's amount. An
     /// attempt for 80 must stay at 80 when the debt becomes 85.
-    fn pin_amounts(&mut self, amount: AmountMinor) {
+    pub(crate) fn pin_amounts(&mut self, amount: AmountMinor) {
         for extension in self.slot.extensions_mut(|attempt| attempt.terms.is_some()) {
             extension.amount.get_or_insert(amount);
         }

@@ -30,7 +30,9 @@ impl Ledger {
         invoice: &mut InvoiceHandle,
         debt: &CancelDebt,
     ) -> Result<Reply, Rejection> {
-        let is_repeat = invoice.phase == Phase::Cancelled && !self.cancels_credited(invoice);
+        let is_repeat = invoice.phase == Phase::Cancelled
+            && !self.cancels_credited(invoice)
+            && !invoice.asks_about_cancellation();
         if is_repeat || invoice.awaits_look_up_to_cancel() || invoice.ignores_cancellation(debt) {
             return invoice.status_reply();
         }
@@ -152,11 +154,13 @@ impl Ledger {
             });
             self.append_fact(invoice, FactKind::RowAssumed(row));
         }
+        self.adopt_one_sum(invoice);
         let earlier = invoice.account().book.cancellation;
         if earlier.is_none_or(|earlier| earlier.by_row != by_row) {
             self.append_fact(invoice, FactKind::Cancelled { by_row });
             invoice.change().extension.kept_before_return = None;
         }
+        self.give_up_with_cancellation(invoice);
         invoice.change().extension.stop_reason = None;
         self.follow_journal(invoice)
     }
@@ -164,7 +168,8 @@ impl Ledger {
     /// Makes a FAILED, CANCELLED or REVIEW invoice PENDING again, with a fresh retry schedule.
     /// Refused while an attempt is unresolved, payments are in REVIEW or look-ups are in question,
     /// or if nothing would be due. A CANCELLED invoice loses its charge request, if any, and the
-    /// operator then owns its debt. It goes to REVIEW instead if it is not clear how much is due.
+    /// operator then owns its debt. It goes to REVIEW instead if it is not clear how much is due. A
+    /// PAID own invoice is requeued only for its open sum.
     ///
     /// If the review is only about disputes, the requeue confirms that the amount of the invoice's
     /// row includes them. If nothing is then due or the row is closed, the balance decides the
@@ -179,7 +184,8 @@ impl Ledger {
         let account = invoice.account();
         let is_about_disputes =
             account.questions_only_disputes() && invoice.share_question().is_none();
-        Self::check_requeue(invoice, is_about_disputes)?;
+        let is_uncollected = invoice.is_settled() && account.sums.uncollected() > 0;
+        Self::check_requeue(invoice, is_about_disputes, is_uncollected)?;
         let mut facts: Vec<FactKind> = account
             .questions
             .iter()
@@ -190,7 +196,8 @@ impl Ledger {
             .collect();
         let answers = facts.clone();
         let has_closing = account.row().is_some_and(|row| row.closing.is_some());
-        if account.book.cancellation.is_some() || has_closing || account.is_stopped_by_loss {
+        let is_closed = account.book.cancellation.is_some() || has_closing || is_uncollected;
+        if is_closed || account.is_stopped_by_loss {
             invoice.check_room()?;
             facts.push(FactKind::Requeued);
         }
@@ -242,13 +249,20 @@ impl Ledger {
         invoice.status_reply()
     }
 
-    fn check_requeue(invoice: &Invoice, is_about_disputes: bool) -> Result<(), Rejection> {
+    fn check_requeue(
+        invoice: &Invoice,
+        is_about_disputes: bool,
+        is_uncollected: bool,
+    ) -> Result<(), Rejection> {
         invoice.check_nothing_pending()?;
         invoice.check_news_recorded()?;
         if invoice.asks_about_look_up() {
             let bound = "that of an invoice whose look-ups are not in question: search the provider \
                          for its payments, and run `billingctl invoice answer --look-up-checked`";
             return Err(invalid("invoice_id", bound));
+        }
+        if is_uncollected {
+            return Ok(());
         }
         let is_checked = match invoice.unresolved_attempt() {
             Some(_) => rule!(RequeueWaitsForAttempt),
@@ -296,6 +310,7 @@ impl Ledger {
         let number = resolve.key.number;
         // Only the operator says that this payment has succeeded.
         self.context.origin = Origin::Operator;
+        let asked_about_version = invoice.asks_about_version();
         if self.resolve_own_charged(invoice, number, charged)? {
             self.audit_resolved(invoice, resolve, Some(number));
             return invoice.status_reply();
@@ -337,6 +352,15 @@ impl Ledger {
             (Some(line), None) => {
                 invoice.check_room()?;
                 self.audit_resolved(invoice, resolve, audited);
+                if account.book.has_one_sum {
+                    // The answer about another customer says nothing about the sum.
+                    if line.is_received()
+                        && (!asked_about_version || account.question_about(id).is_some())
+                    {
+                        self.confirm_own_payment(invoice, &account, line);
+                    }
+                    return invoice.status_reply();
+                }
                 let is_decidable = matches!(invoice.phase, Phase::Review(_))
                     && invoice.unresolved_attempt().is_none()
                     && invoice.submission.is_some();

@@ -548,6 +548,13 @@ impl Ledger {
         }
         let (most, what) = if self.context.act.even_if_paid {
             (account.sums.whole, "is left of the debt")
+        } else if let Some(own) = account.sums.own {
+            // A note may also explain a refund, or stand for what was given up.
+            let unpaid = own.open + own.given_up.max(0) + own.goodwill.cast_signed();
+            (
+                unpaid.max(0).unsigned_abs().min(account.sums.whole),
+                "is due",
+            )
         } else {
             (account.balance.due + account.balance.gap, "is due")
         };

@@ -7,8 +7,9 @@
 //!
 //! These files compute, and change nothing. Read them in this order:
 //! - `book.rs`: which facts count.
-//! - `balance.rs`: the sums.
+//! - `balance.rs`: the sums, with a restore's gap from `gap.rs`.
 //! - `refunds.rs`: whether a refund has returned an overpayment, or was a gift.
+//! - `own_sum.rs` and `goodwill.rs` take the place of those two for an application's own invoice.
 //! - `account.rs`: the whole function, with the questions for an operator.
 //! - `next_step.rs`, `movements.rs`, `views.rs`: what readers see.
 //!
@@ -28,12 +29,17 @@ pub(crate) mod book;
 mod debts;
 mod decisions;
 mod entries;
+mod gap;
+mod goodwill;
 mod lost_changes;
 mod movements;
 mod next_step;
+mod own_sum;
 mod payers;
+mod purposes;
 mod refunds;
 mod returns;
 pub(super) mod status;
+mod sums;
 mod undo;
 mod views;

@@ -183,11 +183,13 @@ fn step_about_overpayment(account: &Account) -> InvoiceNextStep {
 ///
 /// A bank can return a debit even after its refund, so the merchant would lose it twice. Stripe
 /// refunds no disputed payment. Of the others, one that is large enough comes first. Then a card
-/// goes before a transfer, because its refund also rules out its dispute. Last, the newest wins.
+/// goes before a transfer, because its refund also rules out its dispute. That is not known of an
+/// application's provider, so there a transfer comes first of all. Last, the newest wins.
 fn safest_to_refund(account: &Account, amount: u64) -> Option<&Line> {
     let refundable = account.book.payments().filter(|payment| payment.left() > 0);
     refundable.min_by_key(|payment| {
         (
+            account.book.has_one_sum && *payment.kind() == EntryKind::Payment,
             payment.is_debit,
             payment.lost > 0,
             payment.left() < amount,

@@ -1,4 +1,4 @@
-//! Works out what each refund was for. Changes nothing.
+//! Works out what each refund of a worker's invoice was for. Changes nothing.
 //!
 //! A refund has returned an overpayment as far as there was one, and the rest was a gift. That
 //! matters once money is missing: a returned overpayment is owed again, and a gift never is. The
@@ -10,20 +10,9 @@
 
 use super::balance::Reading;
 use super::book::{Book, Line, Returned};
+use super::purposes::Purposes;
 use crate::ids::WallTime;
 use crate::journal::{Fact, FactKind};
-
-/// How much each refund can have returned of an overpayment.
-#[derive(Default)]
-pub(crate) struct Purposes {
-    pub least: Returned,
-    pub most: Returned,
-    /// The highest possible amount below `most`, or else `most`. An operator is asked whether the
-    /// rest of the refund was a gift.
-    pub below_most: Returned,
-    /// The amount if every date is exact.
-    pub by_dates: Returned,
-}
 
 /// A way to tell which facts came before a refund.
 #[derive(Clone, Copy)]
@@ -46,35 +35,15 @@ enum Vantage {
 /// Each undated loss doubles the vantages. So the third and all later ones share one bit.
 const UNDATED_LOSSES_MAX: usize = 3;
 
-impl Purposes {
-    /// An operator's explanation replaces what the facts say.
-    pub(crate) fn new(journal: &[Fact], book: &Book) -> Self {
-        let mut refunds: Vec<&Line> = book.refunds().collect();
-        refunds.sort_by(|one, other| order_by_date(one).cmp(&order_by_date(other)));
-        let mut purposes = Self::default();
-        for refund in refunds {
-            let mut possible = match refund.explained {
-                Some(returned) => vec![returned],
-                None => Past::new(journal, book, refund).overpayments(&purposes),
-            };
-            for amount in &mut possible {
-                *amount = refund.amount.saturating_sub(refund.sure_gift).min(*amount);
-            }
-            let least = possible.iter().copied().min().unwrap_or(0);
-            let most = possible.iter().copied().max().unwrap_or(0);
-            let by_dates = possible.first().copied().unwrap_or(0);
-            let below_most = possible.into_iter().filter(|amount| *amount < most).max();
-            let id = refund.id();
-            purposes.least.0.push((id.clone(), least));
-            purposes.most.0.push((id.clone(), most));
-            purposes.by_dates.0.push((id.clone(), by_dates));
-            purposes
-                .below_most
-                .0
-                .push((id.clone(), below_most.unwrap_or(most)));
-        }
-        purposes
+pub(super) fn purposes(journal: &[Fact], book: &Book) -> Purposes {
+    let mut refunds: Vec<&Line> = book.refunds().collect();
+    refunds.sort_by(|one, other| order_by_date(one).cmp(&order_by_date(other)));
+    let mut purposes = Purposes::default();
+    for refund in refunds {
+        let possible = Past::new(journal, book, refund).overpayments(&purposes);
+        purposes.add(refund, possible);
     }
+    purposes
 }
 
 /// The journal, as it bears on one refund.

@@ -253,6 +253,7 @@ impl Ledger {
         let due_before = before.due;
         let was_open = invoice.is_open();
         invoice.change().open_journal();
+        self.adopt_one_sum(invoice);
         let was_stopped = invoice.is_stopped_by_loss();
         let asked_about_refund = matches!(invoice.phase, Phase::Review(_))
             && invoice
@@ -515,6 +516,7 @@ impl Ledger {
             && !is_about_debt
             && let Some(charge) = invoice.charges.last()
             && !invoice.asks_only_about_others()
+            && !account.is_above_lower_total()
         {
             // A second id counts for nothing yet, and may still be a second payment.
             let second_id = account.asked(Question::SecondId).last();

@@ -93,6 +93,16 @@ impl Ledger {
             Action::CheckLateReturn { .. } => self.on_invoice(id, &(), |ledger, invoice, ()| {
                 ledger.check_late_return(invoice)
             }),
+            Action::GiveUp { amount, .. } => {
+                self.on_invoice(id, amount, |ledger, invoice, amount| {
+                    ledger.give_up(invoice, *amount)
+                })
+            }
+            Action::Reopen { amount, reason, .. } => {
+                self.on_invoice(id, amount, |ledger, invoice, amount| {
+                    ledger.reopen(invoice, *amount, reason.clone())
+                })
+            }
             Action::DecideVoidRow { answer, .. } => self.decide_void_row(id, answer),
             Action::AcceptNewRules { .. } => self.on_invoice(id, &(), |ledger, invoice, ()| {
                 ledger.accept_new_rules(invoice)
@@ -504,11 +514,28 @@ fn action_of<'a>(
             let cancellation = book.cancellation?;
             (cancellation.position <= position).then_some((ActionKind::Cancellation, None, 0))
         }
+        // The ledger's own waiver is undone with its cancellation.
+        FactKind::Waived(waiver) if is_by_person => {
+            let kind = match waiver.kept {
+                Some(_) => ActionKind::Keep,
+                None => ActionKind::Cancellation,
+            };
+            let mut waivers = book.standing_waivers();
+            waivers
+                .any(|line| line.position == position)
+                .then(|| (kind, waiver.kept.as_ref(), waiver.amount.unsigned_abs()))
+        }
+        // A waiver has taken their place.
+        FactKind::Accepted { owed: Some(_) } | FactKind::PartWasOwed | FactKind::Kept { .. }
+            if book.has_one_sum =>
+        {
+            None
+        }
         // Also while a bank has the payment, because a won dispute brings the decision back.
         FactKind::Accepted { owed } => Some((ActionKind::Keep, None, owed.unwrap_or(0))),
         FactKind::PartWasOwed => Some((ActionKind::Keep, None, 0)),
         FactKind::Kept { payment } => Some((ActionKind::Keep, Some(payment), amount_of(payment))),
-        FactKind::RefundExplained { refund, returned } => {
+        FactKind::RefundExplained { refund, returned } if is_by_person => {
             Some((ActionKind::Answer, Some(refund), *returned))
         }
         FactKind::GiftConfirmed { refund, gift } => {

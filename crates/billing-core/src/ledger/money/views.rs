@@ -24,6 +24,12 @@ impl Invoice {
         self.extension.journal.is_some()
     }
 
+    /// Whether the invoice has the sums of `own_sum.rs`. Cheaper than the account.
+    pub(crate) fn has_one_sum(&self) -> bool {
+        let mut journal = self.extension.journal.iter().flatten();
+        journal.any(|fact| matches!(fact.kind, FactKind::OneSum))
+    }
+
     /// Returns the stored journal, or else the record's conversion to a journal.
     pub(crate) fn journal(&self) -> Cow<'_, [Fact]> {
         match &self.extension.journal {

@@ -45,7 +45,8 @@ impl Ledger {
         }))
     }
 
-    /// Cancels the unpaid rest. During a charge, the cancellation counts when the attempt ends.
+    /// Cancels the unpaid rest. During a charge, the cancellation counts when the attempt ends. After a
+    /// person has reopened the invoice, it gives up nothing, so that the open sum is listed.
     fn cancel_own(&mut self, id: &InvoiceId, reason: Option<Evidence>) -> Result<(), Rejection> {
         let known = self.invoice(id);
         if known.is_some_and(Invoice::is_cancelled) {
@@ -60,6 +61,7 @@ impl Ledger {
         if awaits_outcome {
             self.with_existing_invoice(id, |_, invoice| invoice.change().set_phase(Phase::Ready));
         }
+        self.context.act.may_be_repeat = self.invoice(id).is_some_and(Invoice::was_reopened);
         let invoice = id.clone();
         let mut debt = CancelDebt::from(&CancelInvoice { invoice, reason });
         debt.even_if_unknown = rule!(EarlyCancellationHolds);

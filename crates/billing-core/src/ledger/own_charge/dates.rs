@@ -47,7 +47,8 @@ impl Ledger {
         report: &Report<'_>,
     ) {
         if let Some(at) = report.at.filter(|_| self.has(Addition::LaterNews)) {
-            let date = EntryDate { at, day: None };
+            let day = self.context.act.day;
+            let date = EntryDate { at, day };
             self.replace_date(invoice, entry, date, report.time_range());
         }
     }
@@ -79,20 +80,8 @@ impl Ledger {
 }
 
 impl Invoice {
-    /// Whether the entry has no date of its own. It then has none, the time of its report, or the
-    /// date of the return or the refund that has named it first.
+    /// Whether the entry has no date of its own.
     pub(super) fn has_assumed_date(&self, account: &Account, line: &Line) -> bool {
-        let Some(date) = line.posting.date else {
-            return true;
-        };
-        let journal = self.journal();
-        let recorded_at = journal[line.position].recorded_at;
-        let is_implied_by = |back: &Line| {
-            back.kind().payment() == Some(line.id())
-                && back.at() == Some(date.at)
-                && journal[back.position].recorded_at == recorded_at
-        };
-        date.day.is_none()
-            && (recorded_at == Some(date.at) || account.book.lines.iter().any(is_implied_by))
+        account.book.has_assumed_date(&self.journal(), line)
     }
 }

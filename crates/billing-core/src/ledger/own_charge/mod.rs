@@ -30,6 +30,7 @@
 //! These files let the application change its invoice. See docs/internals/own-invoices.md.
 //!
 //! - `versions.rs` corrects the debt to the highest version that a Begin has stated.
+//! - `waivers.rs` gives money up, keeps an excess, and reopens a paid or cancelled invoice.
 //! - `changes.rs` reads, cancels and retries the invoice, and records transfers and credit notes.
 
 mod answers;
@@ -56,5 +57,8 @@ mod tracked;
 mod unsent;
 mod versions;
 mod view;
+mod waivers;
 
 pub(super) use reversals::BackKind;
+pub(super) use versions::submission_of;
+pub(super) use waivers::waiver;

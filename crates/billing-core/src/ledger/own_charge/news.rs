@@ -6,6 +6,7 @@ use billing_leases::Attempt;
 use super::tracked::{Report, Source};
 use crate::audit::AuditEvent;
 use crate::command::{Charged, PaymentStatus, QuestionPayment, ReportPayment, Resolution};
+use crate::day::Day;
 use crate::ids::{AttemptNumber, Detail, Evidence, FencingToken, IdempotencyKey};
 use crate::journal::Doubt;
 use crate::ledger::Ledger;
@@ -123,6 +124,7 @@ impl Ledger {
             .filter(|_| is_new && !matches!(news.status, PaymentStatus::Pending { .. }))
             .find_map(|attempt| invoice.unnamed_payment_of(Some(attempt.number)));
         let next_record = self.audit.last_index() + 1;
+        self.context.act.day = report.at.filter(|_| day.is_some()).map(Day::of);
         self.record_status(invoice, report, &news.status)?;
         // After a second presentation, a success may have the date of either.
         let is_first = invoice

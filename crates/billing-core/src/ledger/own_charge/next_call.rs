@@ -55,6 +55,7 @@ impl Ledger {
                     self.within_key_life(invoice, wait_ms)
                 }),
                 needs_person: self.needs_person(invoice),
+                to_refund: self.sum_to_refund(invoice),
                 state: Box::new(state),
             },
         }

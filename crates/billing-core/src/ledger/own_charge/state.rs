@@ -90,6 +90,9 @@ impl Ledger {
         }
         match invoice.phase {
             Phase::Paid => Some(invoice.paid_state()),
+            Phase::Review(_) if invoice.account().is_above_lower_total() => {
+                Some(invoice.paid_state())
+            }
             Phase::Cancelled => Some(OwnChargeState::Cancelled),
             Phase::Ready if !is_stopped && !invoice.asks_about_look_up() => self.own_wait(invoice),
             Phase::Ready | Phase::Failed | Phase::Review(_) => Some(OwnChargeState::NeedsPerson {

@@ -8,7 +8,7 @@ use crate::command::{Charged, OwnPayment, RecordEntry};
 use crate::currency::Currency;
 use crate::entry::EntryKind;
 use crate::ids::{AmountMinor, AttemptNumber, Evidence, FencingToken, Reference};
-use crate::journal::Doubt;
+use crate::journal::{Doubt, FactKind};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::legacy::Addition;
@@ -81,6 +81,11 @@ impl Ledger {
             if !report.is_implied {
                 self.doubt_twin_of_returned(invoice, id, report.at);
             }
+        }
+        // A payment that has taken days is most likely a debit, which its bank can return.
+        if is_pending && invoice.has_one_sum() {
+            let payment = invoice.entry_of(id);
+            self.append_fact(invoice, FactKind::Debit { payment });
         }
         invoice.change().end_pending(id, report.at);
         Ok(())

@@ -212,6 +212,7 @@ impl Invoice {
         self.may_count_payment_twice()
             || self.may_have_guessed_amount()
             || !self.unrecorded_news().is_empty()
+            || (self.has_one_sum() && self.asks_about_version())
     }
 
     /// Whether an operator must still confirm the amount of a payment that belongs to no attempt.

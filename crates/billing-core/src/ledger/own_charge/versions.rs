@@ -4,6 +4,7 @@
 use crate::command::{BeginOwnCharge, StateDebt, SubmitInvoice};
 use crate::debt::Owner;
 use crate::ids::{FencingToken, InvoiceId, Priority};
+use crate::journal::Origin;
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -20,6 +21,9 @@ impl Ledger {
     pub(super) fn raise_version(&mut self, begin: &BeginOwnCharge, number: u64) {
         self.with_existing_invoice(&begin.invoice, |ledger, invoice| {
             let next_debt = Some(debt_of(begin));
+            if next_debt != invoice.debt() || invoice.next_debt().is_some() {
+                ledger.follow_one_sum(invoice);
+            }
             let is_accepted = invoice
                 .extension
                 .version
@@ -46,45 +50,46 @@ impl Ledger {
         }
     }
 
-    /// Records the debt of the highest version, unless a payment may run, the invoice is closed or in
-    /// REVIEW, or money ties it to its customer and currency.
+    /// Records the debt of the highest version. Another total counts at once. Another customer or
+    /// currency counts only on an open invoice whose money neither is recorded nor may run.
     ///
     /// For example, a fee raises 49 to 54 while a debit of 49 is pending. If the debit fails, 54 are
     /// due. If it succeeds, the invoice is paid, and a person decides about the 5.
     pub(super) fn follow_version(&mut self, invoice: &mut InvoiceHandle) {
-        let (Some(next), Some(recorded), Some(stated)) =
-            (invoice.next_debt(), invoice.debt(), invoice.stated())
-        else {
+        let Some(next) = invoice.next_debt().cloned() else {
             return;
         };
-        if *next != recorded {
-            let is_open = matches!(invoice.phase, Phase::Ready | Phase::Failed);
-            // After a return, an accepted difference may be billed under another id already.
-            let version = invoice.extension.version.as_deref();
-            let is_accepted = version.is_some_and(|version| version.is_accepted);
-            if !is_open || is_accepted || invoice.may_be_charged() {
-                return;
-            }
-            let submit = SubmitInvoice {
-                invoice: invoice.id.clone(),
-                customer: next.customer.clone(),
-                amount: next.total,
-                currency: next.currency,
-                due_at: None,
-                priority: Priority::default(),
-            };
-            let mut correction = StateDebt::new(submit, Owner::Api);
-            correction.replaces_revision = stated.revision;
-            correction.former_customer = Some(recorded.customer);
-            if self.apply_statement(invoice, &correction).is_err() {
+        if Some(&next) != invoice.debt().as_ref() {
+            if !self.correct_to(invoice, &next) {
                 return;
             }
             invoice.change().extension.open_amount_at = None;
         }
-        if let Some(version) = &mut invoice.change().extension.version {
-            version.next_debt = None;
-            version.is_accepted = false;
+        invoice.end_next_debt();
+    }
+
+    /// Returns whether the debt could be corrected.
+    fn correct_to(&mut self, invoice: &mut InvoiceHandle, next: &OwnDebt) -> bool {
+        let (Some(recorded), Some(stated)) = (invoice.submission.clone(), invoice.stated()) else {
+            return false;
+        };
+        // A person has dealt with that version, so it may be billed under another id.
+        if invoice.is_version_accepted() {
+            return false;
         }
+        let submit = submission_of(&invoice.id, next, recorded.priority);
+        if invoice.has_one_sum() && invoice.has_payer_of(next) {
+            let origin = std::mem::replace(&mut self.context.origin, Origin::Ledger);
+            let corrected = self.store_correction(invoice, &recorded, &submit);
+            self.context.origin = origin;
+            return corrected.is_ok();
+        }
+        let mut correction = StateDebt::new(submit, Owner::Api);
+        correction.replaces_revision = stated.revision;
+        correction.former_customer = Some(recorded.customer);
+        invoice.is_open()
+            && !invoice.may_be_charged()
+            && self.apply_statement(invoice, &correction).is_ok()
     }
 
     /// Returns why a caller with a lower version than `version` gets no permission. A payment or an
@@ -118,6 +123,9 @@ impl Ledger {
         };
         let has_versions = self.has(Addition::OwnPayments);
         let way = match invoice.phase {
+            Phase::Paid if self.has(Addition::OneSum) => {
+                "It is paid. If the invoice has changed, state a higher version"
+            }
             Phase::Paid => "It is paid, so charge only a further debt, under an id of its own",
             Phase::Cancelled => "It is cancelled",
             _ if has_versions && invoice.has_own_charges() => {
@@ -216,21 +224,41 @@ impl Invoice {
         self.unresolved_attempt().is_some() || self.has_pending_payment()
     }
 
-    /// Whether a person must decide about a version that the ledger cannot follow. A cancellation
-    /// gives up any total, but credit notes give up only their amounts.
-    ///
-    /// For example, a credit note of 49 closes an invoice of 49, and a fee then raises it to 54.
-    pub(crate) fn asks_about_version(&self) -> bool {
+    /// Whether this debt has the recorded customer and currency.
+    pub(crate) fn has_payer_of(&self, debt: &OwnDebt) -> bool {
+        self.submission.as_ref().is_some_and(|recorded| {
+            recorded.customer == debt.customer && recorded.currency == debt.currency
+        })
+    }
+
+    pub(crate) fn is_version_accepted(&self) -> bool {
         let version = self.extension.version.as_deref();
-        let Some(version) = version.filter(|version| version.next_debt.is_some()) else {
-            return false;
-        };
-        match self.phase {
-            Phase::Paid => !version.is_accepted && rule!(PaidInvoiceChangeIsListed),
-            Phase::Ready | Phase::Failed => !self.may_be_charged(),
-            Phase::Cancelled => !self.is_cancelled(),
-            Phase::Review(_) => false,
-        }
+        version.is_some_and(|version| version.is_accepted)
+    }
+
+    /// Whether a person must decide about a version that does not count. While a payment runs, that
+    /// question comes after all others: see [`Invoice::awaits_payment_for_version`].
+    pub(crate) fn asks_about_version(&self) -> bool {
+        self.next_debt().is_some()
+            && match self.phase {
+                Phase::Paid => !self.is_version_accepted() && rule!(PaidInvoiceChangeIsListed),
+                Phase::Ready | Phase::Failed => !self.may_be_charged(),
+                Phase::Cancelled => !self.is_cancelled(),
+                Phase::Review(_) => !self.is_version_accepted() && self.has_one_sum(),
+            }
+    }
+
+    /// Whether that is the only question besides an excess, whose sum the answer may change.
+    pub(crate) fn asks_only_about_version(&self) -> bool {
+        self.asks_about_version()
+            && self.unresolved_attempt().is_none()
+            && self.share_question().is_none()
+            && self.account().questions.is_empty()
+    }
+
+    /// Whether a version names another customer or currency than the running payment is for.
+    pub(crate) fn awaits_payment_for_version(&self) -> bool {
+        self.next_debt().is_some() && self.has_one_sum() && !self.is_cancelled()
     }
 
     /// Adds the recorded total to a state.
@@ -256,14 +284,37 @@ impl Invoice {
 }
 
 impl InvoiceHandle {
-    /// Notes an operator's word that the payments of a PAID invoice also pay its highest version.
+    /// Notes an operator's word that the recorded money stays, although the highest version has
+    /// another debt.
     pub(super) fn accept_version(&mut self) {
-        if self.phase == Phase::Paid
-            && self.next_debt().is_some()
-            && let Some(version) = &mut self.change().extension.version
-        {
+        let is_asked = match self.phase {
+            Phase::Paid => self.next_debt().is_some(),
+            Phase::Review(_) => self.asks_only_about_version(),
+            Phase::Ready | Phase::Failed | Phase::Cancelled => false,
+        };
+        if is_asked && let Some(version) = &mut self.change().extension.version {
             version.is_accepted = true;
         }
+    }
+
+    /// Notes that the recorded debt is that of the highest version.
+    pub(crate) fn end_next_debt(&mut self) {
+        if let Some(version) = &mut self.change().extension.version {
+            version.next_debt = None;
+            version.is_accepted = false;
+        }
+    }
+}
+
+/// Builds the statement of a version.
+pub(crate) fn submission_of(id: &InvoiceId, debt: &OwnDebt, priority: Priority) -> SubmitInvoice {
+    SubmitInvoice {
+        invoice: id.clone(),
+        customer: debt.customer.clone(),
+        amount: debt.total,
+        currency: debt.currency,
+        due_at: None,
+        priority,
     }
 }
 

@@ -47,6 +47,11 @@ impl Ledger {
         view.lost = self.lost_views(invoice);
         view.doubted = invoice.doubted_views();
         view.next_debt = invoice.next_debt().cloned();
+        if invoice.has_one_sum() {
+            view.sum = invoice.account().sums.own;
+            let is_asked = invoice.asks_about_version() || invoice.is_open();
+            view.next_debt.take_if(|_| !is_asked);
+        }
         view.questions = invoice.question_views();
         let joined = invoice.joined_payments().into_iter();
         view.joined = joined

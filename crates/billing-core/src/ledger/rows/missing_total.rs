@@ -61,6 +61,8 @@ fn is_plain(journal: &[Fact], account: &Account) -> bool {
         | FactKind::Inquiry { .. }
         | FactKind::SamePayment { .. }
         | FactKind::Answered { .. }
+        | FactKind::OneSum
+        | FactKind::Waived(_)
         | FactKind::Dated { .. }
         | FactKind::Chargeback(_)
         | FactKind::Debit { .. }
@@ -195,6 +197,7 @@ impl Ledger {
             .filter(|step| step.kind == NextStepKind::Refund)
             && self.takes_totals()
             && account.fits_cancelled_debt()
+            && (!account.book.has_one_sum || account.is_cancelled_debt_paid())
         {
             refund.kind = NextStepKind::KeepOrRefund;
             // The question is whether this payment was owed. One from before the cancellation was, so

@@ -1,5 +1,6 @@
 //! Reads the commands of a story that need a journal: an operator's actions, and a gate's news.
 
+use billing_core::journal::FactKind;
 use billing_core::{
     Day, Deferral, DisputeStage, LostChange, LostChangeKind, ReportDisputeStage, ReportLostChange,
     ReportReading, ReportRise, RowReading, RowSums, VoidRowAnswer,
@@ -15,13 +16,17 @@ impl Play {
     /// `decides refund on inv-7`. The other decisions are
     /// `archived` and `move to inv-8`. Also reads `accepts failures on inv-7`, `defers until 5d on
     /// inv-7`, and `defers nothing on inv-7`. `judges ch_1 on inv-7 is pi_1` joins two ids, and the
-    /// other answers are `standing`, `reversed` and `checked`.
+    /// other answers are `standing`, `reversed` and `checked`. `accepts loss of 5 on inv-7` gives up
+    /// an open sum, and `accepts claim of 5 on inv-7` makes that much of it due.
     pub(super) fn action(&self, words: &[&str]) -> Action {
         let id = after(words, "on").expect("on inv-7");
         let invoice = invoice(id);
         match words[0] {
             "undoes" => {
-                let number = words[1].parse().unwrap();
+                let mut number = words[1].parse().unwrap();
+                if self.marker_of(id).is_some_and(|marker| marker <= number) {
+                    number += 1;
+                }
                 Action::Undo(UndoAction {
                     invoice,
                     number,
@@ -70,6 +75,15 @@ impl Play {
             "accepts" if words[1] == "rise" => Action::AcceptRise {
                 invoice,
                 open: amount(after(words, "of").unwrap()),
+            },
+            "accepts" if words[1] == "loss" => Action::GiveUp {
+                invoice,
+                amount: amount(after(words, "of").unwrap()),
+            },
+            "accepts" if words[1] == "claim" => Action::Reopen {
+                invoice,
+                amount: amount(after(words, "of").unwrap()),
+                reason: None,
             },
             "accepts" if words[1] == "due" => Action::ConfirmDue {
                 invoice,
@@ -125,6 +139,23 @@ impl Play {
                 accepted_rise_max: sum_after(words, "limit").unwrap_or(0),
             },
         }))
+    }
+
+    /// Returns the number by which a story undoes this action. Stories do not count the fact `OneSum`,
+    /// so that an action has the same number in every release.
+    pub fn story_number(&self, id: &str, action: &UndoableAction) -> u32 {
+        match self.marker_of(id) {
+            Some(marker) if marker < action.number => action.number - 1,
+            _ => action.number,
+        }
+    }
+
+    fn marker_of(&self, id: &str) -> Option<u32> {
+        let journal = self.view(id)?.extension.journal?;
+        let marker = journal
+            .iter()
+            .position(|fact| fact.kind == FactKind::OneSum)?;
+        marker.try_into().ok()
     }
 
     /// Returns when the fact with this number was recorded, even if it cannot be undone.

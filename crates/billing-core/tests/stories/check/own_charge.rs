@@ -51,15 +51,11 @@ impl Play {
 
     /// Returns the advice for the application: `in 5000 ms` or `never`, and `, needs a person`.
     pub(super) fn next_call(&self, id: &str) -> String {
-        let id = invoice(id);
-        let number = self.ledger.archived_number(&id);
-        let record = number.map(|number| self.archive[&number].as_slice());
-        let view = self.ledger.own_invoice(&id, record).unwrap();
         let OwnChargeState::WithNextCall {
             call_again_in_ms,
             needs_person,
             ..
-        } = view.state
+        } = self.own_invoice(id).state
         else {
             return "not said".into();
         };

@@ -27,3 +27,38 @@ pub(super) fn in_words(invoice: &OwnInvoiceView) -> String {
     let state = own_charge::state_in_words(&invoice.state);
     format!("{state}; {} due", invoice.due)
 }
+
+impl Play {
+    /// An invoice as its application sees it.
+    pub(super) fn own_invoice(&self, id: &str) -> OwnInvoiceView {
+        let id = invoice(id);
+        let number = self.ledger.archived_number(&id);
+        let record = number.map(|number| self.archive[&number].as_slice());
+        self.ledger.own_invoice(&id, record).unwrap()
+    }
+
+    /// Returns the invoice's case and its open sum, with what is given up, and what the application
+    /// may refund. Checks that the lines add up.
+    pub(super) fn sum(&self, id: &str) -> String {
+        let own = self.view(id).and_then(|view| view.collection?.own_charge);
+        let sum = own.and_then(|own| own.sum).expect("a sum");
+        let owed =
+            sum.total.cast_signed() - (sum.credited + sum.goodwill).cast_signed() - sum.given_up;
+        let held = (sum.payments + sum.transfers + sum.shares_received).cast_signed()
+            - (sum.shares_given + sum.returned + sum.refunded).cast_signed();
+        assert_eq!(owed - held, sum.open, "{sum:?}");
+        let OwnChargeState::WithNextCall { to_refund, .. } = self.own_invoice(id).state else {
+            panic!("the state has no sum to refund");
+        };
+        let lines = [
+            ("given up", sum.given_up),
+            ("goodwill", sum.goodwill.cast_signed()),
+            ("refund", to_refund.cast_signed()),
+        ];
+        let mut seen = format!("{}, open {}", self.case(id), sum.open);
+        for (name, amount) in lines.into_iter().filter(|(_, amount)| *amount != 0) {
+            seen += &format!(", {name} {amount}");
+        }
+        seen
+    }
+}

@@ -69,7 +69,8 @@ impl Play {
     /// The actions that an operator can undo, each with its number. `!`: the undo asks first.
     pub(super) fn undoable(&self, id: &str) -> String {
         let describe = |action: &UndoableAction| {
-            let mut seen = format!("{} {}", action.number, action.kind.word());
+            let number = self.story_number(id, action);
+            let mut seen = format!("{number} {}", action.kind.word());
             seen.extend(action.entry.as_ref().map(|entry| format!(" {entry}")));
             seen.extend(action.warning.map(|_| "!"));
             seen

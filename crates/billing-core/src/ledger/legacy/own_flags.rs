@@ -1,0 +1,169 @@
+//! Moves an own invoice to the one sum. Until then, a cancellation, an accepted sum and a waiting
+//! version override its balance, as in release 7. This file gives it the waivers that they stood for.
+//!
+//! The upgrade converts the invoices in memory whose sums can differ. Any other one, also in the
+//! archive, converts when its money or its total next changes.
+
+use super::Addition;
+use crate::entry::EntryKind;
+use crate::ids::InvoiceId;
+use crate::journal::{Fact, FactKind, Origin};
+use crate::ledger::Ledger;
+use crate::ledger::money::account::{Account, Question};
+use crate::ledger::money::book::Returned;
+use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::own_charge::{submission_of, waiver};
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Invoice, Phase};
+
+impl Ledger {
+    /// Converts the own invoices in memory whose sums can differ, in the order of their ids.
+    pub(in crate::ledger) fn convert_own_invoices(&mut self) {
+        let mut ids: Vec<InvoiceId> = self
+            .invoices
+            .values()
+            .filter(|invoice| invoice.has_own_charges() && !invoice.is_plain())
+            .map(|invoice| invoice.id.clone())
+            .collect();
+        ids.sort_unstable();
+        for id in ids {
+            self.with_existing_invoice(&id, Self::follow_one_sum);
+        }
+    }
+
+    /// Converts the invoice if that is due, and brings its status in line.
+    pub(in crate::ledger) fn follow_one_sum(&mut self, invoice: &mut InvoiceHandle) {
+        if self.is_to_convert(invoice) {
+            self.change_money(invoice, MoneyChangeCause::Other, |_, _| {});
+        }
+    }
+
+    fn is_to_convert(&self, invoice: &Invoice) -> bool {
+        self.has(Addition::OneSum)
+            && invoice.has_own_charges()
+            && invoice.submission.is_some()
+            && !invoice.has_one_sum()
+    }
+
+    /// Converts the invoice if that is due. The caller must then decide its status.
+    pub(in crate::ledger) fn adopt_one_sum(&mut self, invoice: &mut InvoiceHandle) {
+        if !self.is_to_convert(invoice) {
+            return;
+        }
+        let old = (!invoice.is_plain()).then(|| invoice.account());
+        let marker = Fact {
+            origin: Origin::Ledger,
+            recorded_at: None,
+            ..self.fact(invoice, FactKind::OneSum)
+        };
+        invoice.change().open_journal().push(marker);
+        let Some(old) = old else {
+            return;
+        };
+        let is_cancelled = old.book.cancellation.is_some();
+        if is_cancelled || old.book.accepted.is_some() {
+            // The waiver has no place among the earlier facts, so their refunds must not depend on it.
+            if old.asked(Question::RefundPurpose).next().is_none() {
+                self.explain_refunds(invoice, &old, &old.purposes.by_dates);
+            }
+            // A cancellation gave up any later total.
+            if is_cancelled {
+                self.count_waiting_total(invoice);
+            }
+            let kept = invoice.change().extension.kept_before_return.take();
+            let kept = kept.map_or(0, |kept| kept.min(old.sums.whole));
+            let whole = invoice.account().sums.whole;
+            let owed = old.balance.owed.max(kept);
+            self.add_waiver(invoice, whole.cast_signed() - owed.cast_signed());
+        }
+        if invoice.phase == Phase::Paid
+            && invoice.is_version_accepted()
+            && self.count_waiting_total(invoice)
+        {
+            // A person has billed or refunded the difference.
+            let new = invoice.account();
+            self.explain_refunds(invoice, &new, &new.purposes.most);
+            let sums = invoice.account().sums;
+            self.add_waiver(
+                invoice,
+                sums.uncollected().cast_signed() - sums.excess().cast_signed(),
+            );
+        }
+        if invoice.balance().due > old.balance.due {
+            let changed = FactKind::RulesChanged {
+                due: old.balance.due,
+                to_refund: old.balance.to_refund,
+            };
+            self.append_from(Origin::Ledger, invoice, changed);
+        }
+    }
+
+    /// Stores what each refund of `account` has returned.
+    fn explain_refunds(&self, invoice: &mut InvoiceHandle, account: &Account, by: &Returned) {
+        for line in account
+            .book
+            .refunds()
+            .filter(|line| line.explained.is_none())
+        {
+            let refund = line.id().clone();
+            let returned = by.by(line);
+            self.append_from(
+                Origin::Ledger,
+                invoice,
+                FactKind::RefundExplained { refund, returned },
+            );
+        }
+    }
+
+    /// Lets the total of a waiting version count, and returns whether there was one.
+    fn count_waiting_total(&mut self, invoice: &mut InvoiceHandle) -> bool {
+        let next = invoice
+            .next_debt()
+            .filter(|next| invoice.has_payer_of(next));
+        let Some((next, recorded)) = next.zip(invoice.submission.as_ref()) else {
+            return false;
+        };
+        let submit = submission_of(&invoice.id, next, recorded.priority);
+        let before = recorded.amount;
+        invoice.change().pin_amounts(before);
+        let amount = submit.amount;
+        self.append_from(Origin::Ledger, invoice, FactKind::Debt { amount });
+        self.store_submission(invoice, &submit);
+        invoice.end_next_debt();
+        true
+    }
+
+    /// Adds the waiver for a decision of release 7. That of a cancellation has its date, and is undone
+    /// with it.
+    fn add_waiver(&self, invoice: &mut InvoiceHandle, amount: i64) {
+        let account = invoice.account();
+        let kept = account.received().next().filter(|_| amount < 0);
+        let mut fact = self.fact(
+            invoice,
+            waiver(&account, amount, kept.map(|line| line.id())),
+        );
+        fact.origin = Origin::EarlierRelease;
+        if let Some(cancellation) = account.book.cancellation {
+            fact.origin = Origin::Ledger;
+            fact.recorded_at = cancellation.at;
+        } else if amount == 0 {
+            return;
+        }
+        invoice.change().open_journal().push(fact);
+    }
+}
+
+impl Invoice {
+    /// Whether the invoice has no question, no waiting version, and no fact that the rules of release 7
+    /// read in another way.
+    fn is_plain(&self) -> bool {
+        let is_read_alike = |fact: &Fact| match &fact.kind {
+            FactKind::Cancelled { .. } | FactKind::Accepted { .. } => false,
+            FactKind::Entry(posting) => !matches!(posting.kind, EntryKind::Refund { .. }),
+            _ => true,
+        };
+        !matches!(self.phase, Phase::Review(_))
+            && self.next_debt().is_none()
+            && self.extension.journal.iter().flatten().all(is_read_alike)
+    }
+}

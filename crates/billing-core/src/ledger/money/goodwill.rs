@@ -1,0 +1,264 @@
+//! Works out how much of each refund of an own invoice has returned an overpayment. The rest is
+//! goodwill. Changes nothing. See docs/internals/own-sum.md#refunds.
+//!
+//! The overpayment is the sum of all that came before the refund. Where it is unclear whether
+//! something came before, both sums are possible, and the account asks if that matters.
+
+use std::collections::BTreeSet;
+
+use super::balance::Reading;
+use super::book::{Book, Line, Returned};
+use super::own_sum::{changes, lost_here, owed_at};
+use super::purposes::Purposes;
+use crate::entry::{EntryKind, VoidReason};
+use crate::ids::WallTime;
+use crate::journal::{Fact, FactKind, Origin};
+use crate::limits::DAY_MS;
+use crate::time_range::TimeRange;
+
+/// Each unclear event can double the possible sums. Above this number, only the extremes are kept.
+const POSSIBLE_SUMS_MAX: usize = 64;
+
+/// Whether something came before a refund.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Order {
+    Before,
+    After,
+    Unclear,
+}
+
+pub(super) fn purposes(journal: &[Fact], book: &Book) -> Purposes {
+    let mut refunds: Vec<&Line> = book.refunds().collect();
+    refunds.sort_by_key(|refund| (refund.at(), refund.position));
+    let mut purposes = Purposes::default();
+    let mut returned_least = 0;
+    let mut returned_most = 0;
+    for line in refunds {
+        let refund = Refund::new(journal, book, line, returned_most);
+        let sums = refund.possible_excesses();
+        let left_after = |returned: i64| {
+            let left = sums.iter().map(move |sum| (sum - returned).max(0));
+            left.map(i64::unsigned_abs)
+        };
+        // Each bound follows the same bound of the earlier refunds, so that their totals are bounds.
+        let least = left_after(returned_least).min().unwrap_or(0);
+        let most = left_after(returned_most).max().unwrap_or(0);
+        let between = left_after(returned_least).filter(|left| *left < most);
+        purposes.add(line, [least, most].into_iter().chain(between).collect());
+        if least > most {
+            purposes.swap_newest_bounds();
+        }
+        returned_least += purposes.least.by(line).cast_signed();
+        returned_most += purposes.most.by(line).cast_signed();
+    }
+    purposes
+}
+
+/// A refund, with the time in which it was made.
+#[derive(Clone, Copy)]
+struct Refund<'a> {
+    journal: &'a [Fact],
+    book: &'a Book,
+    line: &'a Line,
+    made: TimeRange,
+    /// What the ledger has shown as paid above the debt at that time, before all refunds.
+    shown: i64,
+}
+
+impl<'a> Refund<'a> {
+    /// `returned` is what the earlier refunds have returned.
+    ///
+    /// A person records a refund right after it is made. News without a date may be late, unless it is
+    /// for exactly the sum that the ledger has asked for.
+    fn new(journal: &'a [Fact], book: &'a Book, line: &'a Line, returned: i64) -> Self {
+        let mut made = moved_in(journal, book, line);
+        let is_known = |position: usize| {
+            position < line.position && journal[position].recorded_at <= Some(made.last)
+        };
+        let past = Reading::new(journal, book.currency, is_known);
+        let balance = past.sums(&Returned::default()).balance;
+        let shown = balance.paid.cast_signed() - balance.owed.cast_signed();
+        let is_recent = Some(made.last) == journal[line.position].recorded_at;
+        let is_asked_for = shown - returned == line.amount.cast_signed();
+        if is_recent && (line.origin == Origin::Operator || is_asked_for) {
+            made.first = made.last;
+        }
+        Self {
+            journal,
+            book,
+            line,
+            made,
+            shown,
+        }
+    }
+
+    /// Returns each sum by which the money may have exceeded the debt, before all refunds.
+    ///
+    /// The merchant may also have refunded by what the ledger has shown. For example, a transfer
+    /// overpays the invoice, the card is refunded, and the transfer is then struck.
+    fn possible_excesses(&self) -> BTreeSet<i64> {
+        let excesses_at = |moment| {
+            let made = TimeRange::at(moment);
+            Self { made, ..*self }.excesses()
+        };
+        let mut sums: BTreeSet<i64> = self.moments().into_iter().flat_map(excesses_at).collect();
+        if sums.first().is_some_and(|least| *least < self.shown) {
+            sums.insert(self.shown);
+        }
+        sums
+    }
+
+    /// Returns one moment for each place that the refund can have among the other events.
+    fn moments(&self) -> BTreeSet<WallTime> {
+        let book = self.book;
+        let money = book
+            .lines
+            .iter()
+            .map(|line| moved_in(self.journal, book, line));
+        let facts = self.journal.iter().filter_map(Fact::recorded_at);
+        money
+            .chain(facts.map(TimeRange::at))
+            .flat_map(|event| [event.first, event.last.plus(1)])
+            .map(|moment| moment.clamp(self.made.first, self.made.last))
+            .collect()
+    }
+
+    /// Returns the excess of all earlier events, with and without each unclear one.
+    fn excesses(&self) -> BTreeSet<i64> {
+        let mut sums = BTreeSet::from([-owed_at(self.book, 0)]);
+        for (amount, order) in self.money().chain(self.changes_of_debt()) {
+            let with_it = sums.iter().map(|sum| sum + amount).collect();
+            match order {
+                Order::Before => sums = with_it,
+                Order::Unclear => sums.extend(with_it),
+                Order::After => {}
+            }
+            if sums.len() > POSSIBLE_SUMS_MAX {
+                sums = sums
+                    .first()
+                    .into_iter()
+                    .chain(sums.last())
+                    .copied()
+                    .collect();
+            }
+        }
+        sums
+    }
+
+    /// Returns what each payment and each return adds to the excess. A return or a refund that was
+    /// reversed may have been missing when this refund was made.
+    fn money(&self) -> impl Iterator<Item = (i64, Order)> {
+        let book = self.book;
+        let event = move |line: &Line| {
+            let order = self.order_of(moved_in(self.journal, book, line), line.position);
+            let reversal = line.void.filter(|void| void.reason == VoidReason::Reversed);
+            match (line.kind(), reversal) {
+                (EntryKind::Payment | EntryKind::Transfer, None) if line.counts => {
+                    let is_refunded = self.line.kind().payment() == Some(line.id());
+                    let amount = line.amount.saturating_sub(line.moved).cast_signed();
+                    Some((amount, if is_refunded { Order::Before } else { order }))
+                }
+                (EntryKind::Dispute { .. }, None) if line.counts => {
+                    Some((-lost_here(book, line).cast_signed(), order))
+                }
+                (EntryKind::Dispute { .. } | EntryKind::Refund { .. }, Some(reversal)) => {
+                    let is_back = self.is_reversed_before(reversal.position);
+                    (order != Order::After && !is_back)
+                        .then_some((-line.amount.cast_signed(), Order::Unclear))
+                }
+                _ => None,
+            }
+        };
+        let lines = book.lines.iter().filter(|line| book.has_currency(line));
+        lines.filter_map(event)
+    }
+
+    fn is_reversed_before(&self, position: usize) -> bool {
+        let fact = &self.journal[position];
+        let FactKind::Reversed { at, .. } = fact.kind else {
+            return false;
+        };
+        let by = fact
+            .recorded_at
+            .map_or(at, |recorded_at| recorded_at.min(at));
+        self.order_of(TimeRange::at(by), position) == Order::Before
+    }
+
+    /// Returns what each total, credit note and waiver adds to the excess.
+    ///
+    /// A shop may refund first, and lower its invoice later. So a later fall of the refund's amount
+    /// counts as earlier, and any other fall is unclear. A fall that only takes a later rise back is
+    /// neither.
+    fn changes_of_debt(&self) -> Vec<(i64, Order)> {
+        let book = self.book;
+        let mut events = Vec::new();
+        let mut owed = owed_at(book, 0);
+        let mut risen = 0;
+        for position in changes(book) {
+            let fall = owed - owed_at(book, position);
+            owed -= fall;
+            let fact = &self.journal[position];
+            let note = book.credit_notes().find(|note| note.position == position);
+            let at = note.map_or(fact.recorded_at, Line::at).unwrap_or_default();
+            let order = self.order_of(TimeRange::at(at), position);
+            let is_total_or_note = note.is_some() || matches!(fact.kind, FactKind::Debt { .. });
+            if order == Order::Before || !is_total_or_note {
+                events.push((fall, order));
+            } else if fall < 0 {
+                risen -= fall;
+                events.push((fall, order));
+            } else {
+                let taken_back = fall.min(risen);
+                risen -= taken_back;
+                events.push((taken_back, order));
+                let rest = fall - taken_back;
+                let explains = rest == self.line.amount.cast_signed();
+                events.push((
+                    rest,
+                    if explains {
+                        Order::Before
+                    } else {
+                        Order::Unclear
+                    },
+                ));
+            }
+        }
+        events
+    }
+
+    /// Of two events at the same time, only one that was also reported first is surely earlier.
+    fn order_of(&self, event: TimeRange, position: usize) -> Order {
+        if (event.last, position) < (self.made.first, self.line.position) {
+            Order::Before
+        } else if (event.first, position) > (self.made.last, self.line.position) {
+            Order::After
+        } else {
+            Order::Unclear
+        }
+    }
+}
+
+/// Returns when the money of an entry can have moved. Without a date, that is any time before its
+/// report, but after its payment or after the retry that has permitted it.
+fn moved_in(journal: &[Fact], book: &Book, line: &Line) -> TimeRange {
+    let recorded_at = journal[line.position].recorded_at.unwrap_or_default();
+    let at = line.at().unwrap_or(recorded_at);
+    let has_only_day = line.posting.date.is_some_and(|date| date.day.is_some());
+    let margin_ms = if has_only_day { DAY_MS / 2 } else { 0 };
+    let last = at
+        .plus(margin_ms)
+        .min(recorded_at.max(WallTime(at.0.saturating_sub(margin_ms))));
+    let first = if !book.has_assumed_date(journal, line) {
+        WallTime(at.0.saturating_sub(margin_ms))
+    } else if let Some(payment) = line.kind().payment().and_then(|id| book.line(id)) {
+        moved_in(journal, book, payment).last
+    } else {
+        let is_retry = |fact: &&Fact| fact.kind == FactKind::Requeued && line.posting.own;
+        let retry = journal[..line.position].iter().rfind(is_retry);
+        retry.and_then(Fact::recorded_at).unwrap_or_default()
+    };
+    TimeRange {
+        first: first.min(last),
+        last,
+    }
+}

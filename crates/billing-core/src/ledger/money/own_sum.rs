@@ -1,0 +1,288 @@
+//! The one sum of an invoice that its application charges. Changes nothing. See
+//! docs/internals/own-sum.md.
+//!
+//! ```text
+//! owed = the highest version's total - credit notes - what was given up
+//! held = payments + transfers + shares received - shares given - returns - refunds
+//! open = owed - held
+//! ```
+//!
+//! Goodwill is given up and is no longer held, so it cancels out of `open`. This file leaves it out
+//! of both sides: *covered* is what is held, plus the goodwill.
+
+use super::book::{Book, Line, Returned};
+use super::gap::shortfall;
+use super::sums::Sums;
+use crate::entry::{Balance, EntryKind, VoidReason};
+use crate::ids::WallTime;
+use crate::own_sum::OwnSum;
+use crate::reply::InvoiceStatus;
+
+/// A position after all facts.
+const NOW: usize = usize::MAX;
+
+/// Returns the sums of a book whose debt is stated.
+pub(super) fn sums(book: &Book, returned: &Returned) -> Sums {
+    let whole = whole_at(book, NOW);
+    let covered = covered_at(book, returned, NOW);
+    // A kept excess makes nothing due.
+    let owed = owed_at(book, NOW).min(whole.max(covered));
+    let open = owed - covered;
+    let shortfall = shortfall(book, returned, at_least_zero(owed));
+    let gap = at_least_zero(open).min(shortfall);
+    let unpaid = at_least_zero(open) - gap;
+    let payment = paid_in(book, returned, shortfall.cast_signed());
+    let is_closed = payment.is_some() || book.cancellation.is_some();
+
+    let mut balance = Balance::default();
+    balance.owed = at_least_zero(owed);
+    balance.credited = book.credit_notes().map(|note| note.amount).sum();
+    balance.paid = book.payments().map(Line::worth).sum();
+    balance.refunded = book.payments().map(|payment| payment.refunded).sum();
+    balance.disputed = book.payments().map(|payment| payment.lost).sum();
+    balance.due = if is_closed { 0 } else { unpaid };
+    // Goodwill and a lower total can together exceed the payments.
+    let held = balance.paid.saturating_sub(balance.refunded);
+    balance.to_refund = at_least_zero(-open).min(held);
+    balance.gap = gap;
+
+    let mut own = lines_of(book, returned, &balance);
+    own.given_up = whole - owed;
+    own.open = open.max(-balance.to_refund.cast_signed());
+    own.uncollected = unpaid - balance.due;
+    let has_money = covered > 0 || book.lines.iter().any(|line| is_foreign_money(book, line));
+    Sums {
+        balance,
+        whole: at_least_zero(whole),
+        covered: at_least_zero(covered),
+        shortfall,
+        row: None,
+        own: Some(own),
+        is_own_paid: has_money
+            && payment.is_some_and(|paid| paid.is_in_full || book.cancellation.is_none()),
+    }
+}
+
+/// Returns the lines of the sum that only add up entries.
+fn lines_of(book: &Book, returned: &Returned, balance: &Balance) -> OwnSum {
+    let mut own = OwnSum::default();
+    own.total = book.debt().unwrap_or(0);
+    own.credited = balance.credited;
+    own.returned = balance.disputed;
+    own.refunded = balance.refunded;
+    for refund in book.refunds() {
+        own.goodwill += refund.amount - returned.by(refund);
+    }
+    for payment in book.payments() {
+        own.shares_given += payment.moved;
+        match payment.kind() {
+            _ if payment.posting.share_of.is_some() => own.shares_received += payment.amount,
+            EntryKind::Transfer => own.transfers += payment.amount,
+            _ => own.payments += payment.amount,
+        }
+    }
+    own
+}
+
+fn at_least_zero(amount: i64) -> u64 {
+    amount.max(0).unsigned_abs()
+}
+
+/// Returns the total less the credit notes, after the fact at `position`. Before the first statement,
+/// its total counts.
+fn whole_at(book: &Book, position: usize) -> i64 {
+    let mut statements = book.statements.iter();
+    let newest = statements.rfind(|statement| statement.position <= position);
+    let total = newest.or(book.statements.first());
+    let credited: u64 = book
+        .credit_notes()
+        .filter(|note| note.position <= position)
+        .map(|note| note.amount)
+        .sum();
+    total
+        .map_or(0, |total| total.amount.saturating_sub(credited))
+        .cast_signed()
+}
+
+/// Returns what is owed after the fact at `position`, without goodwill.
+pub(super) fn owed_at(book: &Book, position: usize) -> i64 {
+    let waivers = book.waivers.iter().filter(|line| {
+        line.position <= position && line.ended_at.is_none_or(|ended_at| ended_at > position)
+    });
+    let mut given_up = 0;
+    let mut whole = 0;
+    let mut kept = 0;
+    for line in waivers {
+        let whole_then = whole_at(book, line.position);
+        given_up = after_change(given_up, whole_then - whole) + line.waiver.amount;
+        whole = whole_then;
+        let payment = line.waiver.kept.as_ref().and_then(|id| book.line(id));
+        kept += payment.map_or(0, Line::worth).cast_signed();
+    }
+    let whole_now = whole_at(book, position);
+    // The merchant keeps an excess only while it has that payment.
+    whole_now - after_change(given_up, whole_now - whole).max(-kept)
+}
+
+/// Returns what is still given up after the total or a credit note has changed the debt by `change`.
+/// A fall shrinks it, and a rise shrinks a kept excess.
+///
+/// For example, an invoice of 49 is cancelled with 30 paid, which gives up 19. After a credit note of
+/// 9, only 10 are given up, and the customer gets nothing back.
+fn after_change(given_up: i64, change: i64) -> i64 {
+    if given_up > 0 {
+        (given_up + change).clamp(0, given_up)
+    } else {
+        (given_up + change).clamp(given_up, 0)
+    }
+}
+
+/// Returns the money that pays the invoice after the fact at `position`.
+fn covered_at(book: &Book, returned: &Returned, position: usize) -> i64 {
+    let effect = |line: &Line| match line.kind() {
+        EntryKind::Payment | EntryKind::Transfer => {
+            line.amount.saturating_sub(line.moved).cast_signed()
+        }
+        // A share's invoice carries its part of the return.
+        EntryKind::Dispute { .. } => -lost_here(book, line).cast_signed(),
+        EntryKind::Refund { .. } => -returned.by(line).cast_signed(),
+        EntryKind::CreditNote => 0,
+    };
+    book.counted()
+        .filter(|line| line.position <= position)
+        .map(effect)
+        .sum()
+}
+
+/// Returns how much this return takes from the invoice: no more than the earlier returns and the
+/// shares have left of its payment.
+pub(super) fn lost_here(book: &Book, returned: &Line) -> u64 {
+    let Some(payment) = returned.kind().payment().and_then(|id| book.line(id)) else {
+        return 0;
+    };
+    let earlier: u64 = book
+        .returns_of(payment.id())
+        .filter(|line| line.is_dispute() && line.position < returned.position)
+        .map(|line| line.amount)
+        .sum();
+    let left = payment.amount.saturating_sub(payment.moved + earlier);
+    returned.amount.min(left)
+}
+
+/// Whether the merchant has money of this payment in another currency than the invoice's. It counts
+/// in no sum, so only a person can say what it pays.
+fn is_foreign_money(book: &Book, line: &Line) -> bool {
+    line.kind().is_money_in() && line.left() > 0 && !book.has_currency(line)
+}
+
+/// The money that has paid an invoice.
+#[derive(Clone, Copy)]
+struct Paid {
+    /// The invoice stays paid while this much is covered.
+    amount: i64,
+    /// Nothing was given up for that.
+    is_in_full: bool,
+}
+
+/// Follows the journal, and returns the money that has paid the invoice. None: it was never paid, or
+/// has lost that money since, or a person has reopened it. `gap` counts as covered.
+///
+/// An invoice is paid once all that is owed is covered, or a payment has taken all that was due when
+/// it began. For example, a fee raises 49 to 54 while a debit of 49 runs. That debit pays the
+/// invoice, and the 5 stay open.
+fn paid_in(book: &Book, returned: &Returned, gap: i64) -> Option<Paid> {
+    let stated_at = book.statements.first()?.position;
+    let mut paid: Option<Paid> = None;
+    // What was owed before a change of the total under a running payment.
+    let mut owed_when_begun: Option<i64> = None;
+    for position in changes(book) {
+        let position = position.max(stated_at);
+        let owed = owed_at(book, position);
+        let covered = covered_at(book, returned, position) + gap;
+        if book.reopened_at.contains(&position) {
+            paid = None;
+            owed_when_begun = None;
+        }
+        paid.take_if(|paid| covered < paid.amount.min(owed));
+        if position > stated_at && is_stated_under_payment(book, position) {
+            let before = owed_at(book, position - 1);
+            owed_when_begun = Some(owed_when_begun.map_or(before, |owed| owed.min(before)));
+        }
+        let pays_as_begun = |line: &Line| {
+            let is_enough = |owed| covered == owed || (line.posting.own && covered > owed);
+            *line.kind() == EntryKind::Payment
+                && line.counts
+                && owed_when_begun.is_some_and(is_enough)
+        };
+        let is_paid_by_line = book
+            .lines
+            .iter()
+            .filter(|line| line.position.max(stated_at) == position)
+            .any(|line| pays_as_begun(line) || is_foreign_money(book, line));
+        if covered >= owed || is_paid_by_line {
+            paid = Some(Paid {
+                amount: owed.min(covered),
+                is_in_full: paid.is_some_and(|paid| paid.is_in_full)
+                    || owed >= whole_at(book, position),
+            });
+            owed_when_begun = None;
+        }
+    }
+    paid
+}
+
+fn is_stated_under_payment(book: &Book, position: usize) -> bool {
+    use InvoiceStatus::{Charging, InDoubt, Review, Waiting};
+    book.statements.iter().any(|statement| {
+        statement.position == position
+            && matches!(statement.status, Charging | InDoubt | Waiting | Review)
+    })
+}
+
+/// Returns the positions at which the sum can change, in order.
+pub(super) fn changes(book: &Book) -> Vec<usize> {
+    let statements = book.statements.iter().map(|statement| statement.position);
+    let waivers = book.waivers.iter();
+    let mut positions: Vec<usize> = statements
+        .chain(book.lines.iter().map(|line| line.position))
+        .chain(waivers.clone().map(|line| line.position))
+        .chain(waivers.filter_map(|line| line.ended_at))
+        .chain(book.reopened_at.iter().copied())
+        .collect();
+    positions.sort_unstable();
+    positions.dedup();
+    positions
+}
+
+/// Whether money was given up that this payment has brought after all: the payment is dated before
+/// the cancellation or the waiver and was reported after it, or its return was reversed since. Only a
+/// person knows whether the merchant keeps that money.
+pub(super) fn was_given_up_in_vain(book: &Book, payment: &Line) -> bool {
+    let waivers = book.standing_waivers();
+    let kept_at = waivers
+        .clone()
+        .filter(|line| line.waiver.kept.as_ref() == Some(payment.id()))
+        .map(|line| line.position)
+        .max();
+    let has_missed = |(position, at): (usize, Option<WallTime>)| {
+        let is_reported_late = payment.counts_since > position
+            && payment.at().map(WallTime::second) < at.map(WallTime::second)
+            && !payment.is_kept
+            && kept_at.is_none();
+        let is_reversed_since = |back: &Line| {
+            let reversal = back.void.filter(|void| void.reason == VoidReason::Reversed);
+            back.is_dispute()
+                && back.kind().payment() == Some(payment.id())
+                && back.position < position
+                && reversal.is_some_and(|void| void.position > kept_at.unwrap_or(0).max(position))
+        };
+        is_reported_late || book.lines.iter().any(is_reversed_since)
+    };
+    let cancellation = book.cancellation.map(|first| (first.position, first.at));
+    payment.left() > 0
+        && waivers
+            .filter(|line| line.waiver.amount > 0)
+            .map(|line| (line.position, line.at))
+            .chain(cancellation)
+            .any(has_missed)
+}

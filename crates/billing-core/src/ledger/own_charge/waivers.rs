@@ -1,0 +1,249 @@
+//! A person's decisions about the sum of an own invoice: to give money up, to keep an excess, and to
+//! make money due again. Each is a waiver with an amount. See docs/internals/own-sum.md.
+
+use crate::command::RequeueInvoice;
+use crate::ids::{AmountMinor, Evidence, Reference};
+use crate::journal::{FactKind, Origin, Waiver};
+use crate::ledger::Ledger;
+use crate::ledger::money::account::{Account, Question};
+use crate::ledger::money::book::Line;
+use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Invoice, Phase};
+use crate::money::Money;
+use crate::rejection::{Rejection, invalid};
+use crate::reply::Reply;
+
+impl Ledger {
+    /// Records what the invoice's cancellation gives up: all that is open.
+    pub(crate) fn give_up_with_cancellation(&mut self, invoice: &mut InvoiceHandle) {
+        if invoice.lacks_waiver() && !self.context.act.may_be_repeat {
+            // While a refund is in question, only what is open for every answer.
+            let account = invoice.account();
+            let unclear = account.purposes.most.total() - account.purposes.least.total();
+            let open = account.sums.uncollected() + account.balance.gap;
+            let amount = open.saturating_sub(unclear).cast_signed();
+            self.append_from(Origin::Ledger, invoice, waiver(&account, amount, None));
+        }
+    }
+
+    /// Gives up the open sum of a PAID or CANCELLED invoice, and refuses another amount. A repeat
+    /// changes nothing.
+    pub(crate) fn give_up(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        amount: AmountMinor,
+    ) -> Result<Reply, Rejection> {
+        let account = invoice.account();
+        let open = account.sums.uncollected();
+        let newest = account.book.standing_waivers().last();
+        if open == 0 && newest.is_some_and(|line| line.waiver.amount == amount.get().cast_signed())
+        {
+            return invoice.status_reply();
+        }
+        if open == 0 || !invoice.is_settled() {
+            let bound = "that of a paid or cancelled own invoice with an open sum";
+            return Err(invalid("invoice_id", bound));
+        }
+        if amount.get() != open {
+            return Err(invalid("amount_minor", format!("{open}, which is open")));
+        }
+        self.give_up_open_sum(invoice)?;
+        invoice.status_reply()
+    }
+
+    /// Gives up the open sum of a PAID or CANCELLED invoice. Changes nothing without one.
+    pub(crate) fn give_up_open_sum(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+    ) -> Result<(), Rejection> {
+        let account = invoice.account();
+        let open = account.sums.uncollected();
+        if open > 0 && invoice.is_settled() {
+            invoice.check_room()?;
+            self.waive(invoice, &account, open.cast_signed(), None);
+        }
+        Ok(())
+    }
+
+    /// Makes `amount` due on a PAID or CANCELLED invoice. Whatever else a requeue would make due is
+    /// given up. A repeat changes nothing.
+    ///
+    /// For example, an invoice of 80 is cancelled with 61 paid, and a bank returns the 61. Reopening it
+    /// for 61 leaves the other 19 given up.
+    pub(crate) fn reopen(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        amount: AmountMinor,
+        reason: Option<Evidence>,
+    ) -> Result<Reply, Rejection> {
+        if invoice.has_own_charges() && invoice.is_open() && invoice.balance().due == amount.get() {
+            return invoice.status_reply();
+        }
+        if !invoice.has_own_charges() || !invoice.is_settled() {
+            let bound = "that of a paid or cancelled invoice which its application charges itself";
+            return Err(invalid("invoice_id", bound));
+        }
+        let reopened = invoice.account_after([self.fact(invoice, FactKind::Requeued)]);
+        let most = reopened.balance.due;
+        let Some(rest) = most.checked_sub(amount.get()) else {
+            let bound = format!("at most {most}, which is unpaid");
+            return Err(invalid("amount_minor", bound));
+        };
+        let id = invoice.id.clone();
+        self.requeue(
+            invoice,
+            &RequeueInvoice {
+                invoice: id,
+                reason,
+            },
+        )?;
+        if rest > 0 {
+            self.waive(invoice, &reopened, rest.cast_signed(), None);
+        }
+        self.await_next_call(invoice);
+        invoice.status_reply()
+    }
+
+    /// Takes an operator's "charged" for a payment that counts already. For a payment in question, that
+    /// ends the question, and changes no sum. For any other, it gives up the open sum, or keeps the
+    /// excess.
+    pub(crate) fn confirm_own_payment(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        account: &Account,
+        payment: &Line,
+    ) {
+        let id = payment.id();
+        let confirmed = FactKind::Confirmed { entry: id.clone() };
+        let is_repeat = invoice.journal().last().map(|fact| &fact.kind) == Some(&confirmed);
+        if is_repeat || invoice.unresolved_attempt().is_some() {
+            return;
+        }
+        let open = account.sums.uncollected();
+        let kept = account.may_keep(payment);
+        let is_asked = !account.questions.is_empty()
+            || account.rule_change.is_some()
+            || invoice.share_question().is_some();
+        match account.question_about(id) {
+            Some(Question::PaidBeforeCancellation) if kept > 0 => {
+                self.waive(
+                    invoice,
+                    account,
+                    -kept.min(payment.left()).cast_signed(),
+                    Some(id),
+                );
+            }
+            Some(Question::PaidBeforeCancellation | Question::Short) => {}
+            None if is_asked => {}
+            None if kept > 0 => self.waive(invoice, account, -kept.cast_signed(), Some(id)),
+            None if open > 0 => self.waive(invoice, account, open.cast_signed(), None),
+            // A review without a question waits for this word.
+            None if !matches!(invoice.phase, Phase::Review(_)) || invoice.needs_review() => {}
+            Some(_) | None => {
+                self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
+                    ledger.append_fact(invoice, confirmed);
+                });
+            }
+        }
+    }
+
+    /// Records and audits a person's waiver.
+    fn waive(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        account: &Account,
+        amount: i64,
+        kept: Option<&Reference>,
+    ) {
+        if let Some(currency) = invoice.currency() {
+            let money = Money::new(amount.unsigned_abs(), currency);
+            let words = match kept {
+                Some(payment) => format!("a person has kept {money} of {payment}"),
+                None => format!("a person has given up {money}"),
+            };
+            self.audit_decision(&invoice.id, &words);
+        }
+        self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
+            ledger.append_fact(invoice, waiver(account, amount, kept));
+        });
+    }
+
+    /// Returns what the application may refund without a person. It is 0 during any question, open
+    /// dispute or running payment, and if the excess consists only of typed transfers, which may be slips.
+    pub(super) fn sum_to_refund(&self, invoice: &Invoice) -> u64 {
+        if !matches!(invoice.phase, Phase::Review(_)) || invoice.may_be_charged() {
+            return 0;
+        }
+        let account = invoice.account();
+        let excess = self.shown_balance(invoice, &account).to_refund;
+        let is_asked = !account.questions.is_empty()
+            || invoice.share_question().is_some()
+            || invoice.asks_about_look_up();
+        let receipts: Vec<&Line> = account.book.payments().collect();
+        let typed: u64 = receipts
+            .iter()
+            .rev()
+            .filter(|line| line.left() > 0)
+            .take_while(|line| line.is_typed_transfer())
+            .map(|line| line.left())
+            .sum();
+        if is_asked || typed >= excess {
+            0
+        } else {
+            excess
+        }
+    }
+}
+
+/// Builds a waiver for the invoice with this account.
+pub(crate) fn waiver(account: &Account, amount: i64, kept: Option<&Reference>) -> FactKind {
+    FactKind::Waived(Box::new(Waiver {
+        amount,
+        kept: kept.cloned(),
+        is_of_cancellation: account.book.cancellation.is_some(),
+    }))
+}
+
+impl Account {
+    /// Returns how much of the excess a person may keep with this payment. One payment too many must be
+    /// refunded or struck, so that is 0 for several payments, unless the excess was once owed.
+    fn may_keep(&self, payment: &Line) -> u64 {
+        let excess = self.balance.to_refund;
+        let given_up = self
+            .sums
+            .own
+            .map_or(0, |own| own.given_up.max(0).unsigned_abs());
+        if self.question_about(payment.id()).is_some() {
+            excess.min(given_up)
+        } else if excess <= given_up || self.received().count() == 1 || self.is_above_lower_total()
+        {
+            excess
+        } else {
+            0
+        }
+    }
+}
+
+impl Invoice {
+    /// Whether a person has lifted a cancellation, or has undone it.
+    pub(super) fn was_reopened(&self) -> bool {
+        let mut journal = self.extension.journal.iter().flatten();
+        journal.any(|fact| matches!(fact.kind, FactKind::Cancelled { .. })) && !self.is_cancelled()
+    }
+
+    /// Whether the invoice is cancelled, and no waiver says what that gives up.
+    fn lacks_waiver(&self) -> bool {
+        if !self.has_one_sum() {
+            return false;
+        }
+        let book = self.account().book;
+        let mut waivers = book.standing_waivers();
+        book.cancellation.is_some() && !waivers.any(|line| line.waiver.is_of_cancellation)
+    }
+
+    /// Whether the cancellation may be a late repeat, which an operator's cancellation confirms.
+    pub(crate) fn asks_about_cancellation(&self) -> bool {
+        self.lacks_waiver() && self.account().sums.uncollected() > 0
+    }
+}
