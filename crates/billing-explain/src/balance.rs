@@ -172,7 +172,11 @@ impl InvoiceFacts {
         let rank = |receipt: &&EntryFacts| {
             let is_named = receipt.id.as_str() == step.entry_id();
             let is_safest = is_named && self.journal.is_some() && part(receipt) > 0;
-            (is_safest, part(receipt), is_named)
+            // Only a step to refund weighs the risks, and a bank takes no transfer back.
+            let is_final = self.own_sum().is_some()
+                && receipt.kind == EntryKind::Transfer
+                && part(receipt) > 0;
+            (is_final, is_safest, part(receipt), is_named)
         };
         match receipts.max_by_key(rank) {
             Some(best) => (best.id.as_str(), part(best)),
@@ -383,7 +387,13 @@ pub fn entry_remarks(state: &InvoiceFacts, entry: &EntryFacts) -> Vec<String> {
     let first = state.joined_to(entry.id.as_str());
     remarks.extend(first.map(|first| format!("a second id of {first}")));
     if entry.is_debit {
-        remarks.insert(0, "bank debit".to_owned());
+        // Of an application's payment, the ledger only knows that it was pending.
+        let remark = if state.has_own_charges() {
+            "was pending, probably a bank debit"
+        } else {
+            "bank debit"
+        };
+        remarks.insert(0, remark.to_owned());
     }
     remarks
 }

@@ -39,6 +39,11 @@ pub enum Cause {
     MayRepeatNews,
     /// News has the reference of an attempt that the ledger lacks, with its whole invoice.
     NewsOfLostAttempt,
+    /// A paid or cancelled own invoice has an open sum. The ledger names no step.
+    OpenSum,
+    /// The highest version has another customer or currency than the invoice's money. The ledger
+    /// names no step for that, and the answer comes before any refund.
+    OtherVersion,
     /// Another customer has made the payment.
     OtherPayer,
     /// The open row may or may not count the payment.
@@ -63,7 +68,8 @@ pub enum Cause {
     MayPayOther,
     /// A payment of the other invoice may also pay this one.
     MayBePaidByOther,
-    /// The payment was reported after the cancellation, and may have been owed.
+    /// The payment was reported after the cancellation, and may have been owed. With one sum, that
+    /// is any money which was given up and has come after all.
     PaidAlthoughCancelled,
     /// The refund may have been a gift, or may have returned an overpayment.
     RefundUnexplained,
@@ -106,6 +112,16 @@ impl Cause {
 impl InvoiceFacts {
     /// Returns why the invoice waits for an answer, with its next step. `None`: it asks nothing.
     pub fn question(&self) -> Option<(Cause, StepFacts)> {
+        if self.asked_version().is_some() {
+            return Some((Cause::OtherVersion, StepFacts::default()));
+        }
+        if self.asks_about_open_sum() {
+            let step = StepFacts {
+                amount: self.uncollected_minor(),
+                ..StepFacts::default()
+            };
+            return Some((Cause::OpenSum, step));
+        }
         let step = self.step()?;
         Some((cause(self, &step), step))
     }
@@ -180,7 +196,9 @@ fn cause_of_entry(state: &InvoiceFacts, step: &StepFacts) -> Cause {
     if !(state.has_own_charges() && entry.own && state.open_disputes().is_empty()) {
         return Cause::UnexpectedEntry;
     }
-    let is_surplus = state.kept_minor(entry) > 0
+    // With one sum, the confirmation keeps nothing, and the ledger then names the safest refund.
+    let is_surplus = state.own_sum().is_none()
+        && state.kept_minor(entry) > 0
         && state.sums().to_refund > 0
         && state.payments.len() > 1
         && entry.currency == state.currency;

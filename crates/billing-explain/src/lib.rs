@@ -24,6 +24,7 @@ mod later_news;
 pub mod movements;
 pub mod own_charge;
 pub mod own_payment;
+pub mod own_sum;
 pub mod prose;
 pub mod question;
 pub mod refusal;

@@ -122,6 +122,11 @@ pub(crate) fn need(
              application can charge the customer."
                 .to_owned()
         }
+        (PersonReason::InvoiceChanged | PersonReason::LateReturn, Audience::Operator)
+            if state.own_sum().is_some() =>
+        {
+            advice_for(state)
+        }
         (PersonReason::InvoiceChanged, Audience::Operator) => changed(state)?,
         (PersonReason::OpenDispute, Audience::Operator) if state.step().is_none() => {
             format!(
@@ -251,7 +256,7 @@ fn failed_refunds_payment(state: &InvoiceFacts) -> &str {
     payment.map_or("PAYMENT_ID", |payment| payment.as_str())
 }
 
-/// Says what an operator does about a version that the ledger cannot follow.
+/// Says what an operator does about a version that waits, on an invoice without one sum.
 fn changed(state: &InvoiceFacts) -> Option<String> {
     let next = state.own_charge()?.next_debt.as_ref()?;
     let id = quoted(state.invoice_id());

@@ -35,10 +35,10 @@ impl InvoiceFacts {
     pub(crate) fn has_surplus_pending(&self) -> bool {
         self.pending_payments().len() > 1
             || self.is_withdrawn()
-            || matches!(
+            || (matches!(
                 self.api_status(),
                 InvoiceStatus::Paid | InvoiceStatus::Cancelled
-            )
+            ) && self.uncollected_minor() == 0)
     }
 
     /// Returns the payments in question that have succeeded after a return or a strike, or whose id

@@ -12,6 +12,7 @@ use crate::facts::{InvoiceFacts, StepFacts};
 use crate::journal::rule_change_clause;
 use crate::later_news::unrecorded_clause;
 use crate::own_payment;
+use crate::own_sum::{goodwill_clause, open_sum_clause, version_clause};
 use crate::text::{customer_name, in_quotes};
 
 /// Says why an invoice is in REVIEW or needs its total, beginning in lower case and with a full stop.
@@ -47,7 +48,11 @@ pub fn question(state: &InvoiceFacts) -> String {
             } else {
                 ", whose refund has failed,"
             };
-            format!("it was cancelled, and it is not known whether {quoted_entry}{failed} was owed")
+            let closed = match state.own_sum() {
+                Some(_) => "money was given up that has come after all",
+                None => "it was cancelled",
+            };
+            format!("{closed}, and it is not known whether {quoted_entry}{failed} was owed")
         }
         Cause::RefundUnexplained => format!(
             "it is not known whether at least {sum} of refund {quoted_entry} were a gift, or it \
@@ -109,6 +114,8 @@ pub fn question(state: &InvoiceFacts) -> String {
             format!("another report contradicts payment {quoted_entry}, so it may not be money")
         }
         Cause::RepeatsDiffer => repeats_clause(&step),
+        Cause::OpenSum => open_sum_clause(state),
+        Cause::OtherVersion => version_clause(state).unwrap_or_default(),
         Cause::NewsOfLostAttempt => NEWS_OF_LOST_ATTEMPT.to_owned(),
         // `own_payment::doubt` has the words for the first four.
         Cause::SecondId
@@ -182,12 +189,14 @@ pub(crate) fn background(audience: Audience, state: &InvoiceFacts) -> Option<Str
             format!("{entry} took more than the debt, so a restore may have lost a correction")
         }
         Cause::RepeatsDiffer => repeats_clause(&step),
+        Cause::OpenSum => open_sum_clause(state),
+        Cause::OtherVersion => version_clause(state)?,
+        Cause::ReportedTooMuch => goodwill_clause(state)?,
         Cause::TotalNeeded | Cause::BooksDiffer | Cause::MayCountTwice => both_books(state)?,
         Cause::Unanswered
         | Cause::TotalUnread
         | Cause::NothingLeft
         | Cause::Overpaid
-        | Cause::ReportedTooMuch
         | Cause::OverpaidInDispute
         | Cause::UnexpectedEntry
         | Cause::UnexpectedReport

@@ -21,6 +21,10 @@ pub enum Action {
     RetryWithNewMethod,
     RetryWithDefault,
     Requeue,
+    /// Makes an amount due on a paid or cancelled invoice that its application charges.
+    Reopen,
+    /// Gives up the open sum of such an invoice.
+    GiveUp,
     /// Resolves the open attempt: the provider has its payment.
     Charged,
     /// Resolves the open attempt: no money has moved.
@@ -35,6 +39,8 @@ pub enum Action {
     Keep,
     /// Keeps a payment that was reported after the cancellation, because it was owed.
     KeepPayment,
+    /// Leaves the money with its customer and currency, although a version has others.
+    KeepPayer,
     /// Confirms that an entry belongs to the invoice.
     Confirm,
     /// Says that two entries are one payment.
@@ -93,7 +99,7 @@ pub enum Action {
 }
 
 impl Action {
-    pub const ALL: [Action; 46] = [
+    pub const ALL: [Action; 49] = [
         Action::Pause,
         Action::Resume,
         Action::Allow,
@@ -101,6 +107,8 @@ impl Action {
         Action::RetryWithNewMethod,
         Action::RetryWithDefault,
         Action::Requeue,
+        Action::Reopen,
+        Action::GiveUp,
         Action::Charged,
         Action::NotCharged,
         Action::MarkPending,
@@ -108,6 +116,7 @@ impl Action {
         Action::MarkFailed,
         Action::Keep,
         Action::KeepPayment,
+        Action::KeepPayer,
         Action::Confirm,
         Action::Join,
         Action::FurtherPayment,
@@ -151,7 +160,13 @@ impl Action {
             Action::Retry | Action::RetryWithNewMethod => "retry",
             Action::RetryWithDefault => "retry-default",
             Action::Requeue => "requeue",
-            Action::Charged | Action::Keep | Action::KeepPayment | Action::Confirm => "charged",
+            Action::Reopen => "reopen",
+            Action::GiveUp => "give-up",
+            Action::Charged
+            | Action::Keep
+            | Action::KeepPayment
+            | Action::KeepPayer
+            | Action::Confirm => "charged",
             Action::NotCharged => "not-charged",
             Action::MarkPending => "pending",
             Action::MarkSucceeded => "succeeded",
@@ -219,6 +234,7 @@ impl Action {
                     | Action::CheckFailedRefunds
                     | Action::CheckLookUp
                     | Action::CheckLateReturn
+                    | Action::GiveUp
             )
             && !matches!(
                 self,
@@ -270,8 +286,8 @@ impl Action {
 
     /// Whether its form asks for one amount. A split has one for each invoice.
     pub fn has_amount(self) -> bool {
-        use Action::{Charged, Correct, StateDebt, StateTotal};
-        self.is_typed_entry() || matches!(self, Charged | StateDebt | StateTotal | Correct)
+        use Action::{Charged, Correct, Reopen, StateDebt, StateTotal};
+        self.is_typed_entry() || matches!(self, Charged | StateDebt | StateTotal | Correct | Reopen)
     }
 
     /// Whether it ends the wait before the invoice's next attempt.
@@ -296,6 +312,8 @@ impl Action {
         match self {
             Action::Strike => standing.collect(),
             Action::Keep => state.receipts().collect(),
+            // Each payment gives the same answer.
+            Action::KeepPayer => state.receipts().take(1).collect(),
             // The ledger would take the id of a refund or dispute for that of a new payment.
             Action::KeepPayment | Action::Confirm | Action::Counted => standing
                 .filter(|entry| Some(&entry.id) == asked.as_ref() && entry.payment.is_none())
@@ -373,20 +391,25 @@ impl Action {
             }
             Action::RetryWithDefault => may_retry && names_method,
             Action::Requeue if cause == Some(Cause::DisputeMayBeCounted) => true,
+            Action::Requeue if state.own_sum().is_some() && status == Cancelled => false,
+            Action::Reopen => state.reopenable_minor() > 0,
+            Action::GiveUp => state.uncollected_minor() > 0,
             Action::Requeue => owed && attempt.is_none() && matches!(status, Cancelled | Review),
             Action::Charged if state.is_debit_running() => false,
             Action::NotCharged if !pending.is_empty() => false,
             Action::MarkPending => {
                 let is_unknown = attempt.is_some() && status != Waiting && !state.is_leased;
                 let is_unclear = pending.iter().any(|payment| payment.unclear);
-                let may_run_again = status == Failed && pending.is_empty();
+                let may_run_again = (status == Failed || is_next) && pending.is_empty();
                 state.has_own_charges() && (is_unknown || is_unclear || may_run_again)
             }
             Action::MarkSucceeded | Action::MarkFailed => !pending.is_empty(),
             Action::Charged | Action::NotCharged => attempt.is_some() && !state.is_leased,
-            Action::Keep | Action::KeepPayment | Action::Confirm | Action::Counted => {
-                is_next && has_choice
-            }
+            Action::Keep
+            | Action::KeepPayment
+            | Action::KeepPayer
+            | Action::Confirm
+            | Action::Counted => is_next && has_choice,
             Action::Split if cause == Some(Cause::MayBePaidByOther) => true,
             Action::Split => {
                 let may_split =
@@ -408,7 +431,9 @@ impl Action {
             Action::LiftDeferral => state.deferral().is_some(),
             Action::CheckFailedRefunds => !state.failed_refunds().is_empty(),
             Action::CheckLookUp => state.person_reason() == Some(PersonReason::NoPaymentFound),
-            Action::CheckLateReturn => state.person_reason() == Some(PersonReason::LateReturn),
+            Action::CheckLateReturn => {
+                state.person_reason() == Some(PersonReason::LateReturn) && state.own_sum().is_none()
+            }
             Action::Transfer => state.is_submitted() || state.awaits_debt(),
             // A table lowers the amount of its row instead.
             Action::Credit => {
@@ -430,6 +455,7 @@ impl Action {
                 .any(|entry| state.is_correctable(entry)),
             Action::Undo => !state.undoable().is_empty(),
             Action::ForceRelease => state.is_leased,
+            Action::Cancel if cause == Some(Cause::OtherVersion) && is_next => true,
             Action::Cancel if status == Review && asks_about_debt => is_open && attempt.is_none(),
             Action::Cancel => {
                 owed && status != Cancelled
@@ -513,10 +539,14 @@ fn forms_of(action: &choices::Action) -> &'static [Action] {
         Chosen::ResolveFailed { .. } => &[Action::MarkFailed],
         Chosen::Requeue { .. } => &[Action::Requeue],
         Chosen::Cancel { .. } => &[Action::Cancel],
+        Chosen::Reopen { .. } | Chosen::ReopenPart { .. } => &[Action::Reopen],
+        Chosen::GiveUp { .. } => &[Action::GiveUp],
+        Chosen::RecordRefunds { .. } => &[Action::Refund],
         Chosen::Confirm { purpose, .. } => match purpose {
             Confirmation::Belongs => &[Action::Confirm],
             Confirmation::KeepsOverpayment => &[Action::Keep],
             Confirmation::KeepsPayment => &[Action::KeepPayment],
+            Confirmation::KeepsPayer => &[Action::KeepPayer],
         },
         Chosen::Strike { .. } | Chosen::ReplaceEntry { .. } => &[Action::Strike],
         Chosen::JoinPayments { .. } => &[Action::Join],
@@ -565,6 +595,7 @@ fn forms_of(action: &choices::Action) -> &'static [Action] {
         },
         Chosen::SubmitCancelled { .. }
         | Chosen::LetOwnerState { .. }
+        | Chosen::RestateVersion { .. }
         | Chosen::BookInTable { .. }
         | Chosen::ListInTable { .. }
         | Chosen::ReopenRow { .. }
@@ -608,6 +639,7 @@ pub fn invoice_version(state: &InvoiceFacts) -> String {
         // These two answers change nothing but the reason.
         [Action::CheckLookUp, Action::CheckLateReturn].map(|check| check.fits(state)),
         (state.pending_payments(), state.running_holders()),
+        state.own_charge().map(|own| &own.next_debt),
         (
             state.open_minor(),
             entries.unwrap_or_default(),

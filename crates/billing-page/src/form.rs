@@ -123,6 +123,13 @@ impl Form {
                 self.date = now.date().saturating_add(DEFERRAL_DAYS.days()).to_string()
             }
             Action::Refund => self.suggest_refund(state),
+            Action::Reopen => {
+                let minor = match state.uncollected_minor() {
+                    0 => state.reopenable_minor(),
+                    open => open,
+                };
+                self.amount = decimal(minor.cast_signed(), state.currency_code());
+            }
             Action::Strike => self.suggest_strike(state),
             Action::Join => self.suggest_join(state),
             Action::Charged => self.reference = state.object_id().to_owned(),

@@ -175,6 +175,16 @@ impl Request<'_> {
                 let request = v1::RequeueInvoiceRequest { invoice_id, reason };
                 Ok(Change::RequeueInvoice(request))
             }
+            Action::Reopen => {
+                let amount = minor_units(&form.amount, state.currency_code())?;
+                let reopen = v1::ReopenAction::new(&invoice_id, amount, &reason);
+                on_money(state, Act::Reopen(reopen), false)
+            }
+            Action::GiveUp => {
+                let seen = state.uncollected_minor().cast_signed();
+                let give_up = v1::GiveUpAction::new(&invoice_id, seen);
+                on_money(state, Act::GiveUp(give_up), false)
+            }
             Action::ForceRelease => {
                 let request = v1::ForceReleaseRequest { invoice_id, reason };
                 Ok(Change::ForceRelease(request))
@@ -217,15 +227,14 @@ impl Request<'_> {
             }
             // Without a journal, the ledger records the entry with these values if it is struck
             // meanwhile.
-            Action::Keep | Action::KeepPayment | Action::Confirm => {
-                self.resolve(Word::Charged(Charged {
+            Action::Keep | Action::KeepPayment | Action::KeepPayer | Action::Confirm => self
+                .resolve(Word::Charged(Charged {
                     reference: form.entry.clone(),
                     amount_minor: picked.map_or(0, |choice| choice.amount.cast_signed()),
                     currency: picked
                         .map(|choice| choice.currency_code().to_owned())
                         .unwrap_or_default(),
-                }))
-            }
+                })),
             Action::Defer => {
                 let deferral = deferral::parse(&form.date, self.now.time_zone(), &reason)
                     .map_err(ActionError::Invalid)?;

@@ -5,12 +5,14 @@ use super::commands::standing;
 use super::conditions::{find_part, refunded_part};
 use crate::audience::Audience;
 use crate::choices::{Action, Amount, Confirmation, Event, RefundRoute, Statement};
+use crate::text::money;
 
 fn name(reference: &str) -> String {
     Audience::Clerk.reference(reference)
 }
 
 pub(super) fn action(action: &Action, currency: &str) -> String {
+    let sum = |minor: &u64| money((*minor).into(), currency);
     match action {
         Action::ResolveCharged { .. } => "resolve it as charged".to_owned(),
         Action::ResolvePending { .. } => "mark it as still running".to_owned(),
@@ -19,12 +21,19 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
         Action::ResolveNotCharged { .. } => "resolve it as not charged".to_owned(),
         Action::Requeue { .. } => "reopen the invoice".to_owned(),
         Action::Cancel { .. } => "cancel the invoice".to_owned(),
+        Action::Reopen { amount, .. } => format!("reopen the invoice for {}", sum(amount)),
+        Action::ReopenPart { .. } => "reopen it for that part, which gives up the rest".to_owned(),
+        Action::GiveUp { amount, .. } => format!("give up {}", sum(amount)),
+        Action::RestateVersion { .. } => {
+            "have the application state those under a higher version".to_owned()
+        }
         Action::Confirm { entry, purpose, .. } => match purpose {
             Confirmation::Belongs => format!("confirm {}", name(entry)),
             Confirmation::KeepsOverpayment => {
                 "keep the overpayment, but only if all of it was owed".to_owned()
             }
             Confirmation::KeepsPayment => "keep the payment".to_owned(),
+            Confirmation::KeepsPayer => "leave the money where it is".to_owned(),
         },
         Action::Strike { .. } => "void it".to_owned(),
         Action::JoinPayments { .. } => "say that it is the same payment".to_owned(),
@@ -44,6 +53,9 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
                 "{first} as a {kind} under the provider's id, with -2 added if an entry here has \
                  that id"
             )
+        }
+        Action::RecordRefunds { .. } => {
+            "record it with its id at the provider or the bank, and do not refund it again".to_owned()
         }
         Action::RecordMoneyBackOnOther { is_refund, .. } => {
             let kind = if *is_refund { "refund" } else { "return" };
@@ -95,7 +107,7 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
         Action::RefundOtherMoney { amount, .. } => format!(
             "pay {} back to the customer, and book that in your database. If it takes no refunds, \
              enter the total with the other money that is left",
-            crate::text::money((*amount).into(), currency)
+            sum(amount)
         ),
         Action::AcceptNewSums { .. } => "accept the new sums".to_owned(),
         Action::AcceptRepeats { .. } => "mark the calls as checked".to_owned(),
@@ -139,7 +151,7 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
         }
         Action::BillRest { stated } => format!(
             "wait until this invoice is paid, then have only what exceeds {} billed as a new invoice",
-            crate::text::money((*stated).into(), currency)
+            sum(stated)
         ),
         Action::ChargeUnderOwnId => {
             "that debt is unpaid, and first needs an invoice id of its own".to_owned()

@@ -40,6 +40,11 @@ fn cancel(invoice: &str) -> String {
     format!("{} --reason TEXT", command("invoice cancel", invoice))
 }
 
+fn reopen(invoice: &str, amount: &str) -> String {
+    let requeue = command("invoice requeue", invoice);
+    format!("{requeue} --amount {amount} --reason TEXT")
+}
+
 pub(super) fn action(action: &Action, currency: &str) -> String {
     let sum = |minor: &u64| decimal(minor.cast_signed(), currency);
     let resolve = |invoice: &str, key: &str| {
@@ -78,6 +83,17 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
             format!("{} --reason TEXT", command("invoice requeue", invoice))
         }
         Action::Cancel { invoice } => cancel(invoice),
+        Action::Reopen { invoice, amount } => reopen(invoice, &sum(amount)),
+        Action::ReopenPart { invoice, .. } => {
+            reopen(invoice, "AMOUNT") + "; that gives up the rest"
+        }
+        Action::GiveUp { invoice, amount } => format!(
+            "give it up: {}",
+            answer(invoice, &format!("--give-up {}", sum(amount)))
+        ),
+        Action::RestateVersion { .. } => {
+            "let the application state those under a higher version".to_owned()
+        }
         Action::Confirm {
             invoice,
             entry,
@@ -115,6 +131,10 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
             is_refund,
             replaces,
         } => record_money_back(invoice, payment, *is_refund, replaces.as_deref()),
+        Action::RecordRefunds { invoice } => format!(
+            "record it, and do not refund it again: {}",
+            record_refund(invoice, "PAYMENT_ID", "AMOUNT")
+        ),
         Action::RecordMoneyBackOnOther { entry, is_refund } => format!(
             "first record it there: billingctl invoice {} OTHER_INVOICE --payment PAYMENT_ID \
              --amount AMOUNT --reference {}; then answer here",
@@ -333,6 +353,7 @@ fn confirm(invoice: &str, entry: &str, purpose: Confirmation) -> String {
         Confirmation::Belongs => "confirm it",
         Confirmation::KeepsOverpayment => "keep the money, but only if all of it was owed",
         Confirmation::KeepsPayment => "keep the money",
+        Confirmation::KeepsPayer => "leave the money where it is",
     };
     format!(
         "{verb}: {} --charged {} --evidence TEXT",

@@ -103,6 +103,11 @@ pub(super) fn clause(
              running debit is not collected yet)",
             name(payment)
         ),
+        Condition::CollectedAgain => {
+            "your provider is collecting or has collected money for this invoice that does not \
+             count here, such as a debit that it presents again"
+                .to_owned()
+        }
         Condition::PaysOnlyOther { payment, other } => format!(
             "your provider shows that {} was made for invoice {other}, and not for this one",
             name(payment)
@@ -176,6 +181,13 @@ pub(super) fn clause(
             is_refund,
             recorded,
         } => more_went_back(payment, *is_refund, recorded),
+        Condition::RefundUnrecorded { recorded } if recorded.is_empty() => {
+            "your provider or bank shows a refund for this invoice already".to_owned()
+        }
+        Condition::RefundUnrecorded { recorded } => format!(
+            "your provider or bank shows another refund for this invoice than {}",
+            receipt_names(recorded)
+        ),
         Condition::LessWentBack { entry } => format!(
             "your provider shows {} only with a lower amount",
             receipt_name(entry)
@@ -197,14 +209,29 @@ pub(super) fn clause(
             sum(open)
         ),
         // The ledger knows of this overpayment, so it goes back even if the books lack the payment.
-        Condition::PaidTooMuch if all.iter().any(keeps_overpayment) => {
+        Condition::PaidTooMuch if confirms(all, Confirmation::KeepsOverpayment) => {
             "your books do not show that the customer owed all the money that you still hold"
+                .to_owned()
+        }
+        Condition::PaidTooMuch if confirms(all, Confirmation::KeepsPayer) => {
+            "you still hold more than its payer owes, as when the wrong customer has paid"
                 .to_owned()
         }
         Condition::PaidTooMuch => {
             "you still hold more than is owed, after all refunds and chargebacks".to_owned()
         }
         Condition::StillOwed { amount } => format!("{} is still owed", sum(amount)),
+        Condition::OwedHere { amount } => format!(
+            "your books show {} as owed, and that is not billed under another id",
+            sum(amount)
+        ),
+        Condition::PartOwedHere { open } => {
+            format!("that is so only for a part of the {}", sum(open))
+        }
+        Condition::RecordedPayerIsRight { customer, currency } => format!(
+            "your books have the invoice for customer {} in {currency}",
+            customer_name(customer)
+        ),
         Condition::AnythingOwed => "your books show that the customer still owes money".to_owned(),
         Condition::DebtDiffers { .. } if corrects_row => {
             format!("{row} asks for another amount than your books show as unpaid")
@@ -222,6 +249,10 @@ pub(super) fn clause(
         }
         Condition::CancelledOnlyRest { payment } => format!(
             "{} was owed although the invoice was cancelled",
+            name(payment)
+        ),
+        Condition::OwedAlthoughGivenUp { payment } => format!(
+            "{} was owed although the invoice was cancelled or its rest given up",
             name(payment)
         ),
         Condition::WasGift { refund, amount } => format!(
@@ -282,14 +313,11 @@ pub(super) fn clause(
     })
 }
 
-fn keeps_overpayment(choice: &Choice) -> bool {
-    matches!(
-        choice.action,
-        Action::Confirm {
-            purpose: Confirmation::KeepsOverpayment,
-            ..
-        }
-    )
+/// Whether one of the choices is a confirmation with this purpose.
+fn confirms(choices: &[Choice], wanted: Confirmation) -> bool {
+    choices
+        .iter()
+        .any(|choice| matches!(choice.action, Action::Confirm { purpose, .. } if purpose == wanted))
 }
 
 /// The holder is an application's text, so it is quoted.
@@ -365,6 +393,8 @@ fn receipt_names(receipts: &[Receipt]) -> String {
 pub(super) fn first_step(choice: &Choice) -> Option<&'static str> {
     if choice.warnings.contains(&Warning::DebitRefused) {
         Some("get another payment method if the bank allows no further debit")
+    } else if choice.warnings.contains(&Warning::NeedsConsent) {
+        Some("get the customer's consent to a new charge")
     } else if choice.warnings.contains(&Warning::CustomerMayDiffer) {
         Some("repeat a lost correction of the customer if there was one")
     } else if choice.warnings.contains(&Warning::InvoiceIsFull) {
@@ -387,7 +417,10 @@ pub(super) fn first_step(choice: &Choice) -> Option<&'static str> {
 pub(super) fn warning(audience: Audience, warning: &Warning, currency: &str) -> Option<String> {
     let sum = |minor: &u64| money((*minor).into(), currency);
     Some(match warning {
-        Warning::DebitRefused | Warning::CustomerMayDiffer | Warning::InvoiceIsFull => return None,
+        Warning::DebitRefused
+        | Warning::NeedsConsent
+        | Warning::CustomerMayDiffer
+        | Warning::InvoiceIsFull => return None,
         Warning::DebitCanFail => "note that a bank debit can fail days after it shows".to_owned(),
         Warning::PaymentsMayDiffer => match audience {
             Audience::Clerk => "record any further successful payment as a transfer".to_owned(),
@@ -410,12 +443,14 @@ pub(super) fn warning(audience: Audience, warning: &Warning, currency: &str) -> 
                 .to_owned()
         }
         Warning::AdviceBeforeRetry => "then read the new advice before any retry".to_owned(),
-        Warning::DebitCanReturn { debit, is_refunded } => {
-            format!(
-                "note that {}",
-                debit_can_return(audience, debit, *is_refunded)
-            )
+        Warning::DebitCanReturn { .. } | Warning::PaymentCanReturn { .. } => {
+            format!("note that {}", can_return(audience, warning)?)
         }
+        Warning::VersionDoesNotCount { total } => format!(
+            "the invoice keeps its customer and its total of {}, so refund what its payer does \
+             not owe, and bill only what is still unpaid under an id of its own",
+            sum(total)
+        ),
         Warning::GivesUpRest { amount } => format!("that gives up the open {}", sum(amount)),
         Warning::MayGiveUpRest { amount } => format!("that may give up the open {}", sum(amount)),
         Warning::RecordElsewhere => {
@@ -430,15 +465,34 @@ pub(super) fn warning(audience: Audience, warning: &Warning, currency: &str) -> 
     })
 }
 
-/// Warns that a bank can still return this debit, in lower case and without a full stop.
-pub(super) fn debit_can_return(audience: Audience, debit: &str, is_refunded: bool) -> String {
-    let debit = audience.reference(debit);
-    let consequence = if is_refunded {
+/// Warns that a bank can still take a payment back, in lower case and without a full stop. `None`:
+/// the warning is about something else.
+pub(super) fn can_return(audience: Audience, warning: &Warning) -> Option<String> {
+    let (payment, what, is_refunded) = match warning {
+        Warning::DebitCanReturn { debit, is_refunded } => (debit, "is a bank debit", is_refunded),
+        Warning::PaymentCanReturn {
+            payment,
+            is_refunded,
+            was_pending,
+        } => {
+            let what = if *was_pending {
+                "was pending, so it is probably a bank debit"
+            } else {
+                "is a payment at your provider"
+            };
+            (payment, what, is_refunded)
+        }
+        _ => return None,
+    };
+    let payment = audience.reference(payment);
+    let consequence = if *is_refunded {
         "even after its refund, and you would then lose the money twice"
     } else {
         "and the refunded amount would then be missing"
     };
-    format!("{debit} is a bank debit: the customer's bank can still return it, {consequence}")
+    Some(format!(
+        "{payment} {what}: the customer's bank can still return it, {consequence}"
+    ))
 }
 
 /// Names the money that a refund gives back, as the object of a verb. `payment` is quoted already if

@@ -10,7 +10,7 @@ use billing_proto::v1;
 
 use crate::audience::Audience;
 use crate::choices::common::may_be_slip;
-use crate::choices::{Choice, choices, void_row};
+use crate::choices::{Choice, choices, risk_of_refund, void_row};
 use crate::facts::InvoiceFacts;
 use crate::question::background;
 
@@ -126,10 +126,6 @@ pub fn strike_advice(state: &InvoiceFacts, entry_id: &str) -> String {
 /// Warns that a bank can still return a debit of this invoice, in lower case and without a full
 /// stop. `refunded` is the payment that is to be refunded. `None`: the invoice has no such debit.
 pub fn debit_warning(state: &InvoiceFacts, refunded: &str) -> Option<String> {
-    let debit = state.debit_at_risk(refunded)?.id.as_str();
-    Some(conditions::debit_can_return(
-        Audience::Clerk,
-        debit,
-        debit == refunded,
-    ))
+    state.debit_at_risk(refunded)?;
+    conditions::can_return(Audience::Clerk, &risk_of_refund(state, refunded)?)
 }

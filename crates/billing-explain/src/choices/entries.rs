@@ -10,8 +10,8 @@ use super::refunds::refund_by_books;
 use super::vocabulary::{Action, Amount, Choice, Condition, Confirmation, Warning};
 use crate::facts::{EntryFacts, InvoiceFacts, StepFacts};
 
-/// A confirmation is final: it keeps a slip, keeps an excess, and can give up the rest. So it comes
-/// after a check for each.
+/// A confirmation keeps a slip. Unless the invoice has one sum, it also keeps an excess, and can
+/// give up the rest. So it comes after a check for each.
 pub(super) fn unexpected(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
     let entry_id = step.entry_id();
     let entry = state.entry(entry_id);
@@ -50,12 +50,18 @@ pub(super) fn unexpected(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> 
         choices.push(record_if_missing(state, Some(open)));
     }
     // Once a credit note is confirmed, the ledger computes the overpayment itself.
-    if entry.is_some_and(|entry| entry.is_receipt()) {
+    if entry.is_some_and(|entry| entry.is_receipt() && !is_in_own_sum(state, entry)) {
         choices.extend(refund_by_books(state, entry_id));
     }
     let warning = loss_of_rest(state, entry);
     choices.push(Choice::otherwise(confirm(state, entry_id, Confirmation::Belongs)).warn(warning));
     choices
+}
+
+/// Whether the invoice's one sum counts the entry. The ledger then names any excess after the
+/// confirmation. Money in another currency counts in no sum.
+fn is_in_own_sum(state: &InvoiceFacts, entry: &EntryFacts) -> bool {
+    state.own_sum().is_some() && entry.currency == state.currency
 }
 
 /// Gives an application's payment the provider's amount. A correction keeps the provider's id, by
@@ -80,7 +86,8 @@ fn check_amount(state: &InvoiceFacts, payment: &EntryFacts) -> Choice {
 /// unannounced. A credit note never closes the invoice.
 fn loss_of_rest(state: &InvoiceFacts, entry: Option<&EntryFacts>) -> Option<Warning> {
     let amount = state.open_minor().unsigned_abs();
-    if amount == 0 || entry.is_some_and(|entry| entry.kind == EntryKind::CreditNote) {
+    let is_credit_note = entry.is_some_and(|entry| entry.kind == EntryKind::CreditNote);
+    if amount == 0 || is_credit_note || state.own_sum().is_some() {
         return None;
     }
     let came_before_debt = state.review_reason == Some(ReviewReason::NotSubmitted);
@@ -105,6 +112,15 @@ pub(super) fn unexpected_report(state: &InvoiceFacts, step: &StepFacts) -> Vec<C
             .entry(entry_id)
             .map(|entry| check_amount(state, entry)),
     );
+    let confirm = Choice::otherwise(confirm(state, entry_id, Confirmation::Belongs));
+    if state.own_sum().is_some() {
+        let entry = state.entry(entry_id);
+        if entry.is_some_and(|entry| !is_in_own_sum(state, entry)) {
+            choices.extend(refund_by_books(state, entry_id));
+        }
+        choices.push(confirm);
+        return choices;
+    }
     // The ledger shows no sum to refund while an own payment may count twice.
     let sums = state.sums();
     if sums.to_refund > 0 || (state.has_own_charges() && sums.paid > sums.refunded + sums.owed) {
@@ -119,7 +135,7 @@ pub(super) fn unexpected_report(state: &InvoiceFacts, step: &StepFacts) -> Vec<C
         choices.push(Choice::new(Condition::StillOwed { amount }, replace));
     }
     let warning = (amount > 0).then_some(Warning::GivesUpRest { amount });
-    choices.push(Choice::otherwise(confirm(state, entry_id, Confirmation::Belongs)).warn(warning));
+    choices.push(confirm.warn(warning));
     choices
 }
 

@@ -16,7 +16,7 @@ fn let_stand(state: &InvoiceFacts, step: &StepFacts, meaning: Standing) -> Choic
     })
 }
 
-fn reverse_if_reversed(state: &InvoiceFacts, entry: &EntryFacts) -> Choice {
+pub(super) fn reverse_if_reversed(state: &InvoiceFacts, entry: &EntryFacts) -> Choice {
     let reverse = Action::Reverse {
         invoice: id(state),
         entry: entry.id.to_string(),

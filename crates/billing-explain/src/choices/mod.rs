@@ -12,12 +12,14 @@ mod debts;
 mod entries;
 mod later_news;
 mod own_payments;
+mod own_sum;
 mod refunds;
 mod rows;
 #[cfg(test)]
 mod tests;
 mod vocabulary;
 
+pub(crate) use refunds::risk_of_refund;
 pub use rows::void_row;
 pub use vocabulary::{
     Action, Amount, Choice, Condition, Confirmation, Event, Receipt, ReceiptName, RefundRoute,
@@ -63,6 +65,8 @@ fn answers(state: &InvoiceFacts, cause: Cause, step: StepFacts) -> Vec<Choice> {
         Cause::UnclearReversal => later_news::unclear_reversal(state, &step),
         Cause::OfStruckPayment => later_news::of_struck_payment(state, &step),
         Cause::MayRepeatNews => later_news::may_repeat_news(state, &step),
+        Cause::OpenSum => own_sum::open_sum(state),
+        Cause::OtherVersion => own_sum::other_version(state),
         Cause::OtherPayer => entries::other_payer(state, &step),
         Cause::MayPayOther => entries::may_pay_other(state, &step),
         Cause::MayBePaidByOther => entries::may_be_paid_by_other(state, &step),

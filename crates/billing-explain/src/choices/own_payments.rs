@@ -69,7 +69,8 @@ pub(super) fn pending(state: &InvoiceFacts) -> Vec<Choice> {
 /// For example, the bank has returned `pay_7` of 80, `pay_8` has paid the invoice, and a late
 /// webhook reports `pay_7` again. After a refund of the seeming overpayment, nothing would be paid.
 pub(super) fn strike_unpaid(state: &InvoiceFacts, cause: Cause, step: &StepFacts) -> Vec<Choice> {
-    if !state.has_own_charges() || cause == Cause::Unreported || cause.has_own_answer() {
+    let is_about_no_payment = matches!(cause, Cause::Unreported | Cause::OpenSum);
+    if !state.has_own_charges() || is_about_no_payment || cause.has_own_answer() {
         return Vec::new();
     }
     let strike = |when, entry: &str| {

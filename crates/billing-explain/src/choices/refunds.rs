@@ -1,9 +1,11 @@
 //! The answers about money that may have to go back. No choice refunds anything while a dispute is
 //! open, because a lost dispute would take the money a second time.
 
-use billing_proto::v1::EntryKind;
+use billing_proto::v1::{self, EntryKind};
 
-use super::common::{check_receipts, confirm, id, recorded, state_debt, state_debt_if_other};
+use super::common::{
+    check_receipts, confirm, id, receipt, recorded, state_debt, state_debt_if_other,
+};
 use super::vocabulary::{
     Action, Amount, Choice, Condition, Confirmation, Event, RefundRoute, Warning,
 };
@@ -52,12 +54,20 @@ fn refund(state: &InvoiceFacts, when: Condition, payment: &str, amount: Amount) 
         let wait = wait_for_bank(state, None);
         choices.push(Choice::new(Condition::DisputeOpen, wait));
     }
-    let warning = state
-        .debit_at_risk(payment)
-        .map(|debit| Warning::DebitCanReturn {
-            debit: debit.id.to_string(),
-            is_refunded: debit.id.as_str() == payment,
-        });
+    // The application may have refunded the sum that `get_own_invoice` shows.
+    if state.own_sum().is_some() {
+        let recorded = state
+            .money_back()
+            .filter(|back| back.kind == EntryKind::Refund)
+            .map(|back| receipt(state, back))
+            .collect();
+        let record = Action::RecordRefunds { invoice: id(state) };
+        choices.push(Choice::new(
+            Condition::RefundUnrecorded { recorded },
+            record,
+        ));
+    }
+    let warning = risk_of_refund(state, payment);
     let refund = Action::Refund {
         invoice: id(state),
         payment: payment.to_owned(),
@@ -66,6 +76,26 @@ fn refund(state: &InvoiceFacts, when: Condition, payment: &str, amount: Amount) 
     };
     choices.push(Choice::new(when, refund).warn(warning));
     choices
+}
+
+/// Warns of a payment that a bank can still take back after a refund of the payment `refunded`.
+pub(crate) fn risk_of_refund(state: &InvoiceFacts, refunded: &str) -> Option<Warning> {
+    let debit = state.debit_at_risk(refunded);
+    if state.own_sum().is_none() {
+        return debit.map(|debit| Warning::DebitCanReturn {
+            debit: debit.id.to_string(),
+            is_refunded: debit.id.as_str() == refunded,
+        });
+    }
+    let payment = state
+        .entry(refunded)
+        .filter(|entry| entry.kind == EntryKind::Payment)
+        .or(debit)?;
+    Some(Warning::PaymentCanReturn {
+        payment: payment.id.to_string(),
+        is_refunded: payment.id.as_str() == refunded,
+        was_pending: payment.is_debit,
+    })
 }
 
 /// Returns the choices that refund what the books show as too much, where the ledger cannot know
@@ -98,7 +128,11 @@ fn upper_bound(state: &InvoiceFacts, payment: &EntryFacts) -> Amount {
         return Amount::FromBooks;
     }
     let kept = state.kept_minor(payment);
-    let most = match state.net_paid_minor() - state.sums().owed.cast_signed() {
+    let excess = match state.own_sum() {
+        Some(sum) => -sum.open_minor,
+        None => state.net_paid_minor() - state.sums().owed.cast_signed(),
+    };
+    let most = match excess {
         ..=0 => kept,
         excess => excess.min(kept),
     };
@@ -134,9 +168,13 @@ pub(super) fn overpaid(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
     if state.row_total().is_some() {
         return refund_of_step(state, step, Condition::Always);
     }
-    // The ledger accepts too much money only from a single payment.
+    // The ledger accepts too much money only from a single payment, or if it was given up before.
+    let was_given_up = |sum: &v1::OwnSum| sum.given_up_minor >= step.amount.cast_signed();
     let if_owed = match state.payments.as_slice() {
         [only] => confirm(state, only.as_str(), Confirmation::KeepsOverpayment),
+        _ if state.own_sum().is_some_and(was_given_up) => {
+            confirm(state, step.entry_id(), Confirmation::KeepsOverpayment)
+        }
         _ if state.has_own_charges() => state_debt(state),
         _ => return refund_of_step(state, step, Condition::Always),
     };
@@ -161,7 +199,11 @@ pub(super) fn surplus_report(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choi
 pub(super) fn paid_although_cancelled(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
     let payment = step.entry_id().to_owned();
     let keep = confirm(state, &payment, Confirmation::KeepsPayment);
-    let mut choices = vec![Choice::new(Condition::CancelledOnlyRest { payment }, keep)];
+    let was_owed = match state.own_sum() {
+        Some(_) => Condition::OwedAlthoughGivenUp { payment },
+        None => Condition::CancelledOnlyRest { payment },
+    };
+    let mut choices = vec![Choice::new(was_owed, keep)];
     choices.extend(refund_of_step(state, step, Condition::Always));
     choices
 }

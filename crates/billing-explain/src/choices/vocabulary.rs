@@ -41,6 +41,9 @@ pub enum Condition {
     PendingRuns { payment: String },
     /// The provider does not show that this returned or struck payment has succeeded since.
     NotCollectedAgain { payment: String },
+    /// The provider is collecting or has collected money for the invoice that does not count here,
+    /// such as a returned debit that it has presented again.
+    CollectedAgain,
     /// The invoice `other` has a payment with the same id, and it was not made for this invoice.
     PaysOnlyOther { payment: String, other: String },
     /// The invoice `other` still counts the payment, which was not made for it.
@@ -102,6 +105,9 @@ pub enum Condition {
         is_refund: bool,
         recorded: Vec<Receipt>,
     },
+    /// The provider or the bank shows a refund for the invoice that is none of `recorded`, and has
+    /// not failed.
+    RefundUnrecorded { recorded: Vec<Receipt> },
     /// The provider shows this return or refund with a lower amount.
     LessWentBack { entry: Receipt },
     /// The books have a transfer or a credit note for the invoice that is none of `recorded`. With
@@ -117,6 +123,12 @@ pub enum Condition {
     PaidTooMuch,
     /// The books show at least this amount as unpaid, beyond any payment that is still running.
     StillOwed { amount: u64 },
+    /// The books show at least this amount as unpaid, and none of it is billed under another id.
+    OwedHere { amount: u64 },
+    /// The books show a part of `open` as unpaid, and that part is not billed under another id.
+    PartOwedHere { open: u64 },
+    /// By the books, the invoice is for this customer and in this currency, as billingd has it.
+    RecordedPayerIsRight { customer: String, currency: String },
     /// The books show some amount as unpaid.
     AnythingOwed,
     /// By the books, the whole debt before any payment or credit note is not `stated`. For a row,
@@ -130,6 +142,8 @@ pub enum Condition {
     /// The cancellation gave up only the unpaid rest: the books count the payment, or a part of it,
     /// as owed.
     CancelledOnlyRest { payment: String },
+    /// Money was given up that this payment has brought after all, and the books count it as owed.
+    OwedAlthoughGivenUp { payment: String },
     /// At least this much of the refund was a gift, and has not returned an overpayment.
     WasGift { refund: String, amount: u64 },
     /// The books do not agree with the new sums. `None`: the node has not sent them.
@@ -233,8 +247,28 @@ pub enum Action {
     Cancel {
         invoice: String,
     },
+    /// Makes the open sum of a paid or cancelled own invoice due.
+    Reopen {
+        invoice: String,
+        amount: u64,
+    },
+    /// Makes the part of `open` due that the books show as owed here, and gives up the rest.
+    ReopenPart {
+        invoice: String,
+        open: u64,
+    },
+    /// Gives up the open sum of a paid or cancelled own invoice. That also confirms a cancellation
+    /// which may be a late repeat.
+    GiveUp {
+        invoice: String,
+        amount: u64,
+    },
+    /// Lets the application state the recorded customer and currency under a higher version.
+    RestateVersion {
+        invoice: String,
+    },
 
-    /// Confirms a recorded entry. The three purposes are one call, `ResolveCharge`.
+    /// Confirms a recorded entry. All purposes are one call, `ResolveCharge`.
     Confirm {
         invoice: String,
         entry: String,
@@ -273,6 +307,10 @@ pub enum Action {
         is_refund: bool,
         /// The entry to strike first, because its amount is too high.
         replaces: Option<String>,
+    },
+    /// Records each refund that is missing, with its payment, amount and id from the provider.
+    RecordRefunds {
+        invoice: String,
     },
     /// Records this return or refund on the invoice that counts its payment. The person picks that
     /// invoice, and takes the amount from the provider.
@@ -465,6 +503,8 @@ pub enum Confirmation {
     KeepsOverpayment,
     /// The merchant keeps a payment from before the cancellation.
     KeepsPayment,
+    /// The money stays with its customer and currency, although the highest version has others.
+    KeepsPayer,
 }
 
 /// What [`Action::LetStand`] says of its entry. All are one answer to the ledger.
@@ -545,6 +585,17 @@ pub enum Warning {
     AdviceBeforeRetry,
     /// The customer's bank can still return this debit. `is_refunded`: the refund is of that debit.
     DebitCanReturn { debit: String, is_refunded: bool },
+    /// As `DebitCanReturn`, for a payment of an application's provider, whose kind billingd does not
+    /// know. `was_pending`: it is most likely a debit.
+    PaymentCanReturn {
+        payment: String,
+        is_refunded: bool,
+        was_pending: bool,
+    },
+    /// A bank has taken money back, so the customer must agree to a new charge.
+    NeedsConsent,
+    /// The invoice keeps this total, so the merchant settles any difference outside of it.
+    VersionDoesNotCount { total: u64 },
     /// A bank has refused a debit, and may allow no further one.
     DebitRefused,
     /// The confirmation closes the invoice, although this amount is unpaid.

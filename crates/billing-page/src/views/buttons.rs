@@ -41,6 +41,17 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
             "Reopen",
             "billingd charges what the customer still owes, when the invoice is due.",
         ),
+        Action::Reopen => (
+            "Reopen",
+            "Your application may charge this amount when it next asks, and whatever else is \
+             unpaid is given up. First see that it is not billed under another id, and that your \
+             provider is not collecting it already.",
+        ),
+        Action::GiveUp => (
+            "Give up",
+            "The customer no longer owes the open sum under this id, and the invoice stays paid or \
+             cancelled. This moves no money, and you can undo it.",
+        ),
         Action::Charged => (
             "Resolve as charged",
             "You confirm that the provider has this payment under the idempotency key. It is \
@@ -76,6 +87,11 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
         Action::KeepPayment => (
             "It was owed",
             "You keep this money, and nothing of it is refunded. Any unpaid rest stays given up.",
+        ),
+        Action::KeepPayer => (
+            "Leave the money where it is",
+            "The invoice keeps its customer, its currency and its total, and the application's \
+             new version does not count. This moves no money.",
         ),
         Action::Confirm => (
             "Confirm the entry",
@@ -276,6 +292,10 @@ pub fn effect_on(action: Action, state: &InvoiceFacts) -> &'static str {
             "You confirm that the provider has no successful or running payment for this invoice \
              that is missing here, under any key. Your application may then charge what is open, \
              without a retry."
+        }
+        Action::Confirm if state.own_sum().is_some() => {
+            "You confirm that this money has arrived for the invoice, and has not failed or gone \
+             back. That does not change what is owed."
         }
         Action::Confirm => {
             "You confirm that this money has arrived for the invoice, and has not failed or gone \

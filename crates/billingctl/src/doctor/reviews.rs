@@ -62,6 +62,8 @@ pub fn has_check(invoice: &InvoiceFacts) -> bool {
         | Cause::LostChange
         | Cause::MaybeSubtracted
         | Cause::RepeatsDiffer
+        | Cause::OpenSum
+        | Cause::OtherVersion
         | Cause::Unknown => false,
     })
 }

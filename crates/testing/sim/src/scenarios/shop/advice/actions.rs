@@ -142,6 +142,11 @@ impl InvoiceReview<'_, '_> {
             | Action::MendEntries { .. }
             | Action::ChargeUnderOwnId
             | Action::BillRest { .. }
+            | Action::Reopen { .. }
+            | Action::ReopenPart { .. }
+            | Action::GiveUp { .. }
+            | Action::RestateVersion { .. }
+            | Action::RecordRefunds { .. }
             | Action::AnswerOther { .. }
             | Action::UseNewerVersion { .. } => {
                 return Err(self.cannot_follow(format!("nothing calls for {action:?}")));

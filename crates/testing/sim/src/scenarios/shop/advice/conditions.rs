@@ -103,6 +103,12 @@ impl InvoiceReview<'_, '_> {
             | Condition::SameMoneyBack { .. }
             | Condition::MoreWentBack { .. }
             | Condition::LessWentBack { .. }
+            | Condition::CollectedAgain
+            | Condition::RefundUnrecorded { .. }
+            | Condition::OwedHere { .. }
+            | Condition::PartOwedHere { .. }
+            | Condition::OwedAlthoughGivenUp { .. }
+            | Condition::RecordedPayerIsRight { .. }
             | Condition::OtherCountsWrongly { .. }
             | Condition::CallWasForOtherDebt { .. }
             | Condition::RestUnbilled { .. }
