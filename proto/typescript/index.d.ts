@@ -194,7 +194,7 @@ export class Client {
   retryOwnInvoice(invoiceId: Id, options: CallOptions & { retryId: Id }): Promise<OwnInvoice>;
   /** Records money that the customer has paid another way. */
   recordOwnTransfer(invoiceId: Id, options: EntryOptions): Promise<OwnInvoice>;
-  /** Lowers what the customer owes, by at most the amount due. The total stays. */
+  /** Lowers what the customer owes, by at most what is unpaid or was refunded as goodwill. */
   recordOwnCreditNote(invoiceId: Id, options: EntryOptions): Promise<OwnInvoice>;
   /**
    * Holds and renews the lease on any id while `work` runs. It is not reentrant, and it is no
@@ -340,7 +340,7 @@ export interface Returned {
   readonly amountMinor: Amount;
 }
 
-/** You have given money back. It is not owed again. */
+/** You have given money back. It first returns an overpayment, and the rest is goodwill. */
 export function Refunded(paymentId: Id, back: Pick<Refunded, "refundId" | "amountMinor">): Refunded;
 export interface Refunded {
   readonly kind: "refunded";
@@ -439,6 +439,14 @@ export interface OwnInvoice {
   readonly dueMinor: number;
   /** billingd lists the invoice for a person. */
   readonly needsPerson: boolean;
+  /**
+   * What the customer has paid too much. It is zero during any question, open dispute or running
+   * payment, for an excess of recorded transfers alone, and before version 0.8. billingd does not
+   * make a refund happen only once: the sum stays until you report it.
+   *
+   * The client always sets this. It is optional only for invoices that your own tests build.
+   */
+  readonly toRefundMinor?: number;
 }
 
 /** The exclusive right to work on an id. A loss is final. */

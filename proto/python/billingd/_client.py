@@ -422,7 +422,8 @@ class Client:
         currency: str,
         at: datetime | None = None,
     ) -> OwnInvoice:
-        """Lowers what the customer owes, by at most the amount due. The total stays.
+        """Lowers what the customer owes, by at most what is unpaid or was refunded as goodwill.
+        The total stays.
 
         id: the credit note's number. A repeat with it changes nothing.
         at: its date, with a time zone. Default: now.

@@ -1,8 +1,8 @@
 """An invoice that the application charges itself, and the form of its changes on the wire."""
 
-from dataclasses import dataclass
+from dataclasses import InitVar, dataclass
 from datetime import datetime
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ._news import required_id, unix_ms
 from ._outcomes import ChargeState, checked_amount, state_from_wire
@@ -23,7 +23,7 @@ class OwnInvoice:
     currency: str
     customer_id: str
     version: int | None
-    """The highest version so far. Its total may still wait for the end of a charge."""
+    """The highest version so far. One with another customer or currency may not count yet."""
     credited_minor: int
     """The sum of the credit notes."""
     paid_minor: int
@@ -36,6 +36,18 @@ class OwnInvoice:
     """What remains to be charged."""
     needs_person: bool
     """billingd lists the invoice for a person."""
+    if TYPE_CHECKING:
+        to_refund_minor: int = 0
+        """What the customer has paid too much. It is zero during any question, open dispute or
+        running payment, for an excess of recorded transfers alone, and before version 0.8.
+
+        billingd does not make a refund happen only once: the sum stays until you report it."""
+    else:
+        # Not a field, because programs unpack `astuple(invoice)` or store `asdict(invoice)`.
+        to_refund_minor: InitVar[int] = 0
+
+        def __post_init__(self, to_refund_minor: int) -> None:
+            object.__setattr__(self, "to_refund_minor", to_refund_minor)
 
 
 def invoice_from_wire(invoice: Any) -> OwnInvoice:
@@ -52,6 +64,7 @@ def invoice_from_wire(invoice: Any) -> OwnInvoice:
         returned_minor=invoice.returned_minor,
         due_minor=invoice.due_minor,
         needs_person=invoice.needs_person,
+        to_refund_minor=invoice.to_refund_minor,
     )
 
 

@@ -186,6 +186,7 @@ _MESSAGES: dict[str, dict[str, tuple[int, Any]]] = {
         "returned_minor": (10, _INT64),
         "due_minor": (11, _INT64),
         "needs_person": (12, _BOOL),
+        "to_refund_minor": (13, _INT64),
     },
     # google/rpc/status.proto and error_details.proto
     "Status": {"details": (3, "repeated Any")},

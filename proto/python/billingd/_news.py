@@ -42,7 +42,7 @@ class Returned:
 
 @dataclass(frozen=True)
 class Refunded:
-    """You have given money back. It is not owed again."""
+    """You have given money back. It first returns an overpayment, and the rest is goodwill."""
 
     payment_id: str
     _: KW_ONLY

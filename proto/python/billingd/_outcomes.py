@@ -187,7 +187,7 @@ class ChargeState:
         """The reference of `key`."""
         total_minor: int = 0
         """The recorded total, if the invoice has a version, and in `Refused.state`. With PAID, it
-        may differ from yours. A person is then asked, and billingd never charges the difference."""
+        may be more than was paid. Only a person can then make the difference due."""
         _call_again_in: float = 0
         _needs_person: bool = False
     else:

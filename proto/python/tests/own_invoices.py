@@ -35,12 +35,25 @@ class Versions(Charging):
         state = self.charge(total_minor=5400, version=2).state
         self.assertEqual(
             (state.reason, state.payment_id, state.total_minor),
-            (ChargeReason.PAID, paid.payment_id, 4900),
+            (ChargeReason.PAID, paid.payment_id, 5400),
         )
         self.assertTrue(is_listed(self.name))
         self.assertTrue(self.client.get_own_invoice(self.name).needs_person)
         self.assertEqual(self.amounts(), [4900])
         self.assertEqual(len(dataclasses.astuple(state)), 7)
+
+    def test_a_lower_total_after_the_payment_is_the_sum_to_refund(self) -> None:
+        payment_id = self.charge(version=1).state.payment_id
+        self.assertEqual(self.client.get_own_invoice(self.name).to_refund_minor, 0)
+        self.assertTrue(self.charge(total_minor=4000, version=2).is_paid)
+        invoice = self.client.get_own_invoice(self.name)
+        self.assertEqual((invoice.to_refund_minor, invoice.needs_person), (900, True))
+        self.assertEqual(pickle.loads(pickle.dumps(invoice)).to_refund_minor, 900)
+        self.assertEqual(len(dataclasses.astuple(invoice)), 12)
+        refund = billingd.Refunded(payment_id, refund_id=f"re-{self.name}", amount_minor=900)
+        self.client.report_payment(self.name, refund, at=datetime.now(UTC))
+        invoice = self.client.get_own_invoice(self.name)
+        self.assertEqual((invoice.to_refund_minor, invoice.needs_person), (0, False))
 
     def test_a_higher_version_corrects_the_customer(self) -> None:
         self.charge(DECLINED_FOR_GOOD, customer_id=12, version=1)

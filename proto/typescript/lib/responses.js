@@ -86,6 +86,7 @@ function invoiceOf(invoice) {
     returnedMinor: invoice.returned_minor,
     dueMinor: invoice.due_minor,
     needsPerson: invoice.needs_person,
+    toRefundMinor: invoice.to_refund_minor ?? 0,
   };
 }
 

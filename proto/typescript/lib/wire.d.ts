@@ -40,6 +40,7 @@ export interface Invoice {
   returned_minor: number;
   due_minor: number;
   needs_person: boolean;
+  to_refund_minor?: number;
 }
 
 export interface Lease {

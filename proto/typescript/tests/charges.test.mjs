@@ -70,6 +70,16 @@ test("a number, a bigint and a string name the same invoice", async () => {
     assert((await client.chargeOnce(id, { ...DEBT, send: mustNotSend })).isPaid);
 });
 
+test("a lower total after the payment is the sum to refund", async () => {
+  const id = "lowered";
+  await charge(id, { version: 1, send: () => Charged("p-lowered") });
+  assert((await charge(id, { totalMinor: 4000, version: 2 })).isPaid);
+  assert.equal((await client.getOwnInvoice(id)).toRefundMinor, 900);
+  const refund = Refunded("p-lowered", { refundId: "r-lowered", amountMinor: 900 });
+  await client.reportPayment(id, refund, { at: new Date() });
+  assert.equal((await client.getOwnInvoice(id)).toRefundMinor, 0);
+});
+
 test("an invoice takes a fee, a retry, a credit note, a transfer and a refund", async () => {
   const id = 'a/"ü"?#';
   await charge(id, { version: 0, send: () => Declined("expired", { never: true }) });
@@ -103,6 +113,7 @@ test("an invoice takes a fee, a retry, a credit note, a transfer and a refund", 
     returnedMinor: 0,
     dueMinor: 0,
     needsPerson: false,
+    toRefundMinor: 0,
   });
 });
 

@@ -303,3 +303,11 @@ test("a node of version 0.7 gets default advice", async () => {
     assert.deepEqual([result?.callAgainInMs, result?.needsPerson], advice);
   }
 });
+
+test("a node of version 0.7 has no sum to refund", async () => {
+  const url = await serve((_, response) => {
+    const invoice = { invoice_id: "old", state: { reason: "needs_person" } };
+    response.writeHead(200, { "billing-ledger": ledger }).end(JSON.stringify(invoice));
+  });
+  assert.equal((await connect(url, { ledger }).getOwnInvoice("old")).toRefundMinor, 0);
+});

@@ -52,6 +52,9 @@ impl OwnEntry {
 
 impl Client {
     /// Reads an invoice that you charge yourself. Refused with `NotFound` if no call has named it yet.
+    ///
+    /// Its `to_refund_minor` stays until you report the refund, so billingd does not make a refund
+    /// happen only once.
     pub async fn get_own_invoice(&self, invoice_id: &str) -> Result<v1::OwnInvoice, Failure> {
         let mut request = v1::GetOwnInvoiceRequest::default();
         request.invoice_id = invoice_id.to_owned();
@@ -104,7 +107,8 @@ impl Client {
         self.invoice_after(request).await
     }
 
-    /// Lowers what the customer owes, by at most the amount due. The total stays. Safe to repeat.
+    /// Lowers what the customer owes, by at most what is unpaid or was refunded as goodwill. The
+    /// total stays. Safe to repeat.
     pub async fn record_own_credit_note(
         &self,
         invoice_id: &str,

@@ -87,7 +87,9 @@ pub enum LookUpOutcome {
         /// What has gone back.
         amount_minor: i64,
     },
-    /// The payment has succeeded, and you have given money back. It is not owed again.
+    /// The payment has succeeded, and you have given money back. See [`PaymentNews::refunded`].
+    ///
+    /// [`PaymentNews::refunded`]: crate::PaymentNews::refunded
     Refunded {
         /// The provider's id of the payment.
         payment_id: String,

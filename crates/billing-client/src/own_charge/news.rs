@@ -92,7 +92,7 @@ impl PaymentNews {
         Self::new(invoice_id, payment_id, Status::Returned(back))
     }
 
-    /// You have given money back. It is not owed again.
+    /// You have given money back. It first returns an overpayment, and the rest is goodwill.
     pub fn refunded(
         invoice_id: &str,
         payment_id: &str,

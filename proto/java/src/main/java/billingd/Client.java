@@ -139,8 +139,14 @@ public final class Client implements AutoCloseable {
 
     /** Reads an invoice. Is refused with the reason NOT_FOUND if no call has named it yet. */
     public OwnInvoice getOwnInvoice(String invoiceId) {
+        return readOwnInvoice(invoiceId).invoice();
+    }
+
+    /** As {@link #getOwnInvoice}, together with the sum to refund. */
+    public OwnInvoiceResponse readOwnInvoice(String invoiceId) {
+        Json fields = new Json().put("invoice_id", Arguments.text("invoiceId", invoiceId));
         try {
-            return invoiceAfter("get-own-invoice", invoiceId, new Json());
+            return new OwnInvoiceResponse(call("charges/get-own-invoice", fields));
         } catch (Refused refused) {
             // This route has no code of its own for an unknown invoice.
             boolean isUnknown = refused.reason().equals("REFUSED");
@@ -182,7 +188,8 @@ public final class Client implements AutoCloseable {
     }
 
     /**
-     * Lowers what the customer owes, by at most the amount due. The total stays.
+     * Lowers what the customer owes, by at most what is unpaid or was refunded as goodwill. The
+     * total stays.
      *
      * @param id the credit note's number. A repeat with it changes nothing
      * @param at its date. Null: now

@@ -50,6 +50,26 @@ class InvoiceTest extends WithNode {
     }
 
     @Test
+    void aLowerTotalAfterThePaymentIsTheSumToRefund() throws Exception {
+        String paymentId = client.charge(invoice(id).version(1).build(), this::pay)
+                .state()
+                .paymentId();
+        ChargeRequest lowered = invoice(id).totalMinor(4000).version(2).build();
+        assertTrue(client.charge(lowered, this::pay).isPaid());
+        OwnInvoiceResponse read = client.readOwnInvoice(id);
+        assertEquals(900, read.toRefundMinor());
+        assertEquals(client.getOwnInvoice(id), read.invoice());
+        client.reportPayment(id, new Refunded(paymentId, "re_" + id, 900), null, Instant.now());
+        assertEquals(0, client.readOwnInvoice(id).toRefundMinor());
+    }
+
+    @Test
+    void anOldNodeHasNoSumToRefund() {
+        Json old = Json.parse("{\"state\": {\"reason\": \"needs_person\"}}");
+        assertEquals(0, new OwnInvoiceResponse(old).toRefundMinor());
+    }
+
+    @Test
     void aCancellationHoldsBeforeTheFirstCharge() throws Exception {
         client.cancelOwnInvoice(id, null);
         assertEquals(ChargeReason.CANCELLED, charge(this::pay).state().reason());
