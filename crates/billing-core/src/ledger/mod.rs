@@ -221,6 +221,8 @@ struct ActContext {
     at: Option<WallTime>,
     day: Option<Day>,
     even_if_paid: bool,
+    /// The act names the version that its operator has seen, so it is no late copy.
+    has_version: bool,
     /// The cancellation may be a late copy of one that a person has lifted.
     may_be_repeat: bool,
 }

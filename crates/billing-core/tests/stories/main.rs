@@ -39,6 +39,7 @@ mod own_invoices;
 mod own_payments;
 mod own_permissions;
 mod own_sum;
+mod own_sum_found;
 mod own_sum_upgrade;
 mod random_own;
 mod restore;

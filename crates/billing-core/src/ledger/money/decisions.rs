@@ -357,7 +357,7 @@ impl Ledger {
                     if line.is_received()
                         && (!asked_about_version || account.question_about(id).is_some())
                     {
-                        self.confirm_own_payment(invoice, &account, line);
+                        self.confirm_own_payment(invoice, &account, line)?;
                     }
                     return invoice.status_reply();
                 }

@@ -27,6 +27,12 @@ enum Order {
     Unclear,
 }
 
+/// Returns two accounts of the refunds: one in which they have returned the least in all, and one in
+/// which they have returned the most.
+///
+/// A single refund can have returned more in the first account. For example, 20 too many came before
+/// or after one refund of 20, and surely before a second one. The first account has 0 and 20, and the
+/// other one 20 and 0. Both add up alike, so nobody is asked.
 pub(super) fn purposes(journal: &[Fact], book: &Book) -> Purposes {
     let mut refunds: Vec<&Line> = book.refunds().collect();
     refunds.sort_by_key(|refund| (refund.at(), refund.position));
@@ -40,11 +46,12 @@ pub(super) fn purposes(journal: &[Fact], book: &Book) -> Purposes {
             let left = sums.iter().map(move |sum| (sum - returned).max(0));
             left.map(i64::unsigned_abs)
         };
-        // Each bound follows the same bound of the earlier refunds, so that their totals are bounds.
         let least = left_after(returned_least).min().unwrap_or(0);
         let most = left_after(returned_most).max().unwrap_or(0);
+        // A person who denies `most` is asked about these amounts next.
         let between = left_after(returned_least).filter(|left| *left < most);
         purposes.add(line, [least, most].into_iter().chain(between).collect());
+        // `add` has put the lower amount into the first account.
         if least > most {
             purposes.swap_newest_bounds();
         }

@@ -25,8 +25,7 @@ const NOW: usize = usize::MAX;
 pub(super) fn sums(book: &Book, returned: &Returned) -> Sums {
     let whole = whole_at(book, NOW);
     let covered = covered_at(book, returned, NOW);
-    // A kept excess makes nothing due.
-    let owed = owed_at(book, NOW).min(whole.max(covered));
+    let owed = owed_with(book, NOW, covered);
     let open = owed - covered;
     let shortfall = shortfall(book, returned, at_least_zero(owed));
     let gap = at_least_zero(open).min(shortfall);
@@ -47,8 +46,11 @@ pub(super) fn sums(book: &Book, returned: &Returned) -> Sums {
     balance.gap = gap;
 
     let mut own = lines_of(book, returned, &balance);
-    own.given_up = whole - owed;
     own.open = open.max(-balance.to_refund.cast_signed());
+    // The lines add up, so what cannot be refunded was not given away.
+    let not_held = at_least_zero(own.open - open);
+    own.given_up = whole - owed - not_held.saturating_sub(own.goodwill).cast_signed();
+    own.goodwill = own.goodwill.saturating_sub(not_held);
     own.uncollected = unpaid - balance.due;
     let has_money = covered > 0 || book.lines.iter().any(|line| is_foreign_money(book, line));
     Sums {
@@ -104,28 +106,61 @@ fn whole_at(book: &Book, position: usize) -> i64 {
         .cast_signed()
 }
 
+/// A fact that changes what is owed.
+enum Change {
+    Total(u64),
+    CreditNote(u64),
+    Waiver(i64),
+}
+
 /// Returns what is owed after the fact at `position`, without goodwill.
 pub(super) fn owed_at(book: &Book, position: usize) -> i64 {
     let waivers = book.waivers.iter().filter(|line| {
         line.position <= position && line.ended_at.is_none_or(|ended_at| ended_at > position)
     });
+    let totals = book.statements.iter();
+    let notes = book.credit_notes();
+    let mut changes: Vec<(usize, Change)> = totals
+        .map(|total| (total.position, Change::Total(total.amount)))
+        .chain(notes.map(|note| (note.position, Change::CreditNote(note.amount))))
+        .chain(
+            waivers
+                .clone()
+                .map(|line| (line.position, Change::Waiver(line.waiver.amount))),
+        )
+        .filter(|(at, _)| *at <= position)
+        .collect();
+    changes.sort_by_key(|(at, _)| *at);
+
+    let mut total = book.statements.first().map_or(0, |first| first.amount);
+    let mut credited = 0;
+    let mut whole = total.cast_signed();
     let mut given_up = 0;
-    let mut whole = 0;
-    let mut kept = 0;
-    for line in waivers {
-        let whole_then = whole_at(book, line.position);
-        given_up = after_change(given_up, whole_then - whole) + line.waiver.amount;
-        whole = whole_then;
-        let payment = line.waiver.kept.as_ref().and_then(|id| book.line(id));
-        kept += payment.map_or(0, Line::worth).cast_signed();
+    for (_, change) in changes {
+        match change {
+            Change::Total(amount) => total = amount,
+            Change::CreditNote(amount) => credited += amount,
+            Change::Waiver(amount) => given_up += amount,
+        }
+        let whole_before = whole;
+        whole = total.saturating_sub(credited).cast_signed();
+        given_up = after_change(given_up, whole - whole_before);
     }
-    let whole_now = whole_at(book, position);
     // The merchant keeps an excess only while it has that payment.
-    whole_now - after_change(given_up, whole_now - whole).max(-kept)
+    let kept: u64 = waivers
+        .filter_map(|line| book.line(line.waiver.kept.as_ref()?))
+        .map(Line::worth)
+        .sum();
+    whole - given_up.max(-kept.cast_signed())
+}
+
+/// As [`owed_at`], while this much is `covered`. A kept excess makes nothing due.
+fn owed_with(book: &Book, position: usize, covered: i64) -> i64 {
+    owed_at(book, position).min(whole_at(book, position).max(covered))
 }
 
 /// Returns what is still given up after the total or a credit note has changed the debt by `change`.
-/// A fall shrinks it, and a rise shrinks a kept excess.
+/// A fall shrinks it, and a rise shrinks a kept excess. Neither grows again.
 ///
 /// For example, an invoice of 49 is cancelled with 30 paid, which gives up 19. After a credit note of
 /// 9, only 10 are given up, and the customer gets nothing back.
@@ -197,8 +232,8 @@ fn paid_in(book: &Book, returned: &Returned, gap: i64) -> Option<Paid> {
     let mut owed_when_begun: Option<i64> = None;
     for position in changes(book) {
         let position = position.max(stated_at);
-        let owed = owed_at(book, position);
         let covered = covered_at(book, returned, position) + gap;
+        let owed = owed_with(book, position, covered);
         if book.reopened_at.contains(&position) {
             paid = None;
             owed_when_begun = None;

@@ -32,6 +32,7 @@ impl Ledger {
         self.context.origin = Origin::Operator;
         self.context.act = ActContext {
             confirmed: act.confirmed,
+            has_version: act.version.is_some(),
             ..ActContext::default()
         };
         match &act.action {

@@ -108,44 +108,54 @@ impl Ledger {
     /// Takes an operator's "charged" for a payment that counts already. For a payment in question, that
     /// ends the question, and changes no sum. For any other, it gives up the open sum, or keeps the
     /// excess.
+    ///
+    /// Right after a confirmation, the same word may be its repeat. It then gives nothing up, and keeps
+    /// money only if the act is confirmed or has a version.
     pub(crate) fn confirm_own_payment(
         &mut self,
         invoice: &mut InvoiceHandle,
         account: &Account,
         payment: &Line,
-    ) {
+    ) -> Result<(), Rejection> {
         let id = payment.id();
-        let confirmed = FactKind::Confirmed { entry: id.clone() };
-        let is_repeat = invoice.journal().last().map(|fact| &fact.kind) == Some(&confirmed);
-        if is_repeat || invoice.unresolved_attempt().is_some() {
-            return;
-        }
-        let open = account.sums.uncollected();
-        let kept = account.may_keep(payment);
-        let is_asked = !account.questions.is_empty()
+        let question = account.question_about(id);
+        let asks_other = !account.questions.is_empty()
             || account.rule_change.is_some()
             || invoice.share_question().is_some();
-        match account.question_about(id) {
-            Some(Question::PaidBeforeCancellation) if kept > 0 => {
-                self.waive(
-                    invoice,
-                    account,
-                    -kept.min(payment.left()).cast_signed(),
-                    Some(id),
-                );
-            }
-            Some(Question::PaidBeforeCancellation | Question::Short) => {}
-            None if is_asked => {}
-            None if kept > 0 => self.waive(invoice, account, -kept.cast_signed(), Some(id)),
-            None if open > 0 => self.waive(invoice, account, open.cast_signed(), None),
-            // A review without a question waits for this word.
-            None if !matches!(invoice.phase, Phase::Review(_)) || invoice.needs_review() => {}
-            Some(_) | None => {
-                self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
-                    ledger.append_fact(invoice, confirmed);
-                });
-            }
+        if invoice.unresolved_attempt().is_some() || (question.is_none() && asks_other) {
+            return Ok(());
         }
+        let confirmed = FactKind::Confirmed { entry: id.clone() };
+        let may_be_repeat = invoice.journal().last().map(|fact| &fact.kind) == Some(&confirmed);
+        let kept = account.may_keep(payment);
+        if kept > 0 {
+            if may_be_repeat && !self.context.act.confirmed && !self.context.act.has_version {
+                let bound = "set: this payment is confirmed already, and a second confirmation \
+                             keeps the money that is too much";
+                return Err(invalid("confirmed", bound));
+            }
+            self.waive(invoice, account, -kept.cast_signed(), Some(id));
+            return Ok(());
+        }
+        if may_be_repeat {
+            return Ok(());
+        }
+        let open = account.sums.uncollected();
+        let ends_review = match question {
+            // These have other answers.
+            Some(Question::PaidBeforeCancellation | Question::Short) => false,
+            Some(_) => true,
+            // A review without a question waits for this word.
+            None => matches!(invoice.phase, Phase::Review(_)) && !invoice.needs_review(),
+        };
+        if question.is_none() && open > 0 {
+            self.waive(invoice, account, open.cast_signed(), None);
+        } else if ends_review {
+            self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
+                ledger.append_fact(invoice, confirmed);
+            });
+        }
+        Ok(())
     }
 
     /// Records and audits a person's waiver.
@@ -214,22 +224,23 @@ impl Account {
             .sums
             .own
             .map_or(0, |own| own.given_up.max(0).unsigned_abs());
-        if self.question_about(payment.id()).is_some() {
-            excess.min(given_up)
-        } else if excess <= given_up || self.received().count() == 1 || self.is_above_lower_total()
-        {
-            excess
-        } else {
-            0
+        let may_keep_all =
+            excess <= given_up || self.received().count() == 1 || self.is_above_lower_total();
+        match self.question_about(payment.id()) {
+            Some(Question::PaidBeforeCancellation) => excess.min(given_up).min(payment.left()),
+            None if may_keep_all => excess,
+            Some(_) | None => 0,
         }
     }
 }
 
 impl Invoice {
-    /// Whether a person has lifted a cancellation, or has undone it.
+    /// Whether a person has made the invoice due after it was paid or cancelled, also by an undo.
     pub(super) fn was_reopened(&self) -> bool {
         let mut journal = self.extension.journal.iter().flatten();
-        journal.any(|fact| matches!(fact.kind, FactKind::Cancelled { .. })) && !self.is_cancelled()
+        let was_cancelled = journal.any(|fact| matches!(fact.kind, FactKind::Cancelled { .. }));
+        let was_requeued = self.has_one_sum() && !self.account().book.reopened_at.is_empty();
+        (was_cancelled || was_requeued) && !self.is_cancelled()
     }
 
     /// Whether the invoice is cancelled, and no waiver says what that gives up.

@@ -1,0 +1,101 @@
+//! The kinds of fault in an own invoice's sum that searches have found. See docs/internals/own-sum.md.
+
+use crate::check::check;
+
+/// Plays a story after Ana has got a permission for version 1, which is 49.
+fn check_permitted(story: &str) {
+    check(&format!(
+        "from release 8
+         0s  ana asks inv of 49 version 1 => L.1.inv of 49 within 60000 ms, token 1
+         {story}"
+    ));
+}
+
+/// Plays a story after the card payment P1 has paid the 49.
+fn check_paid(story: &str) {
+    check_permitted(&format!(
+        "0s  ana finishes inv/1 charged id P1 token 1 => paid by P1; total 49
+         {story}"
+    ));
+}
+
+#[test]
+fn a_waiver_that_a_lower_total_has_shrunk_covers_no_new_fee() {
+    check_paid(
+        "
+         1d  ben asks inv of 54 version 2 => paid by P1; total 54
+         1d  op accepts loss of 5 on inv  => PAID
+         2d  ben asks inv of 49 version 3 => paid by P1; total 49
+         3d  ben asks inv of 54 version 4 => paid by P1; total 54
+         3d  sum of inv                   => invoice_changed, open 5
+    ",
+    );
+}
+
+#[test]
+fn a_kept_excess_that_a_higher_total_has_shrunk_covers_no_new_discount() {
+    check_paid(
+        "
+         1d  ben asks inv of 40 version 2 => paid by P1; total 40
+         1d  op resolves inv/1 charged P1 => PAID
+         2d  ben asks inv of 49 version 3 => paid by P1; total 49
+         3d  ben asks inv of 40 version 4 => paid by P1; total 40
+         3d  sum of inv                   => question, open -9, refund 9
+    ",
+    );
+}
+
+#[test]
+fn the_return_of_a_kept_excess_leaves_the_invoice_paid() {
+    check_paid(
+        "
+         1d  ben asks inv of 40 version 2 => paid by P1; total 40
+         1d  op resolves inv/1 charged P1 => PAID
+         2d  web tells inv P1 returned R1 of 9 dated 47h => paid by P1; total 40
+         2d  sum of inv                   => finished, open 0
+    ",
+    );
+}
+
+#[test]
+fn goodwill_is_never_more_than_the_total() {
+    check_paid(
+        "
+         1d  web tells inv P1 refunded F1 of 49 dated 23h => paid by P1; total 49
+         2d  op records transfer T1 of 5 on inv           => REVIEW
+             alarm: inv T1: charged with another sum than invoiced
+         2d  op explains F1 on inv as gift                => REVIEW
+         3d  ben asks inv of 29 version 2                 => needs a person: REVIEW; total 29
+         3d  sum of inv                                   => question, open -5, goodwill 29
+    ",
+    );
+}
+
+#[test]
+fn a_cancellation_after_a_paid_invoice_was_reopened_asks() {
+    check_paid(
+        "
+         1d  ben asks inv of 54 version 2 => paid by P1; total 54
+         1d  op accepts claim of 5 on inv => PENDING
+         2d  ana changes inv cancel       => cancelled; 0 due
+         2d  sum of inv                   => invoice_changed, open 5
+    ",
+    );
+}
+
+#[test]
+fn a_payment_can_be_kept_right_after_its_confirmation() {
+    check(
+        "
+        from release 8
+         0s  ana changes inv cancel            => cancelled; 0 due
+         1s  ana changes inv transfer T1 of 49 => needs a person: REVIEW; 0 due
+             alarm: inv T1: charged although never submitted
+         2s  ana asks inv of 49 version 1      => needs a person: REVIEW; total 49
+         3s  clerk resolves inv/1 charged T1   => REVIEW
+         3s  clerk resolves inv/1 charged T1   => refused: confirmed must be set: this payment is confirmed already, and a second confirmation keeps the money that is too much
+         4s  clerk resolves inv/1 charged T1 confirmed => PAID
+         4s  sum of inv                        => finished, open 0
+    ",
+    );
+}
