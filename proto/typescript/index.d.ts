@@ -444,7 +444,7 @@ export interface OwnInvoice {
    * payment, for an excess of recorded transfers alone, and before version 0.8. billingd does not
    * make a refund happen only once: the sum stays until you report it.
    *
-   * The client always sets this. It is optional only for invoices that your own tests build.
+   * The client always sets this. It is not enumerable, so a spread and `JSON.stringify` omit it.
    */
   readonly toRefundMinor?: number;
 }

@@ -73,7 +73,7 @@ function resultOf(outcome, state) {
  * @returns {api.OwnInvoice}
  */
 function invoiceOf(invoice) {
-  return {
+  const fields = {
     invoiceId: invoice.invoice_id,
     state: stateOf(invoice.state),
     totalMinor: invoice.total_minor,
@@ -86,8 +86,9 @@ function invoiceOf(invoice) {
     returnedMinor: invoice.returned_minor,
     dueMinor: invoice.due_minor,
     needsPerson: invoice.needs_person,
-    toRefundMinor: invoice.to_refund_minor ?? 0,
   };
+  // Not enumerable, because programs for version 0.7 compare or store the whole object.
+  return Object.defineProperty(fields, "toRefundMinor", { value: invoice.to_refund_minor ?? 0 });
 }
 
 /**

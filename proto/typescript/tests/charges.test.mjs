@@ -113,7 +113,6 @@ test("an invoice takes a fee, a retry, a credit note, a transfer and a refund", 
     returnedMinor: 0,
     dueMinor: 0,
     needsPerson: false,
-    toRefundMinor: 0,
   });
 });
 
