@@ -45,7 +45,7 @@ pub struct ChargeState {
     #[schema(nullable = false)]
     look_up_ticket: Option<String>,
     /// The recorded total, if the invoice has a `version`, and in an error. With `paid`, it may
-    /// differ from yours. A person is then asked, and billingd never charges the difference.
+    /// be more than was paid. Only a person can then make the difference due.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     total_minor: Option<i64>,

@@ -94,7 +94,7 @@ struct OwnInvoice {
     total_minor: i64,
     currency: String,
     customer_id: String,
-    /// The highest version so far, or null. Its total may still wait for the end of a charge.
+    /// The highest version so far, or null. Another customer or currency may not count yet.
     #[schema(required)]
     version: Option<u64>,
     /// The sum of the credit notes.
@@ -109,6 +109,11 @@ struct OwnInvoice {
     due_minor: i64,
     /// billingd lists the invoice for a person.
     needs_person: bool,
+    /// What the customer has paid too much. It is 0 during any question, open dispute or running
+    /// payment, and for an excess of recorded transfers alone. billingd does not make a refund happen
+    /// only once: the sum stays until you report the refund. Absent before version 0.8.
+    #[schema(required = false)]
+    to_refund_minor: i64,
 }
 
 /// Reads an invoice that you charge yourself.
@@ -193,7 +198,7 @@ async fn record_own_transfer(
     answer(caller.response(call).await)
 }
 
-/// Lowers what the customer owes, by at most the amount due.
+/// Lowers what the customer owes, by at most what is unpaid or was refunded as goodwill.
 ///
 /// Needs the role `charger`. The total stays. Safe to repeat.
 #[utoipa::path(post, path = "/v1/charges/record-own-credit-note", request_body = RecordOwnEntryRequest, responses(
@@ -232,5 +237,6 @@ fn answer(result: Result<v1::OwnInvoice, Failure>) -> Result<Response, Problem> 
         returned_minor: invoice.returned_minor,
         due_minor: invoice.due_minor,
         needs_person: invoice.needs_person,
+        to_refund_minor: invoice.to_refund_minor,
     }))
 }

@@ -76,8 +76,8 @@ struct Day {
 }
 
 /// `failed`: for good. While the provider may retry the payment, it is `pending`. `returned`: the
-/// bank has taken money back, which is owed again. `refunded`: you have given money back, which is
-/// not owed again. `reversed`: a return or a refund is undone, because the dispute is won or the
+/// bank has taken money back, which is owed again. `refunded`: you have given money back, which
+/// is never charged. `reversed`: a return or a refund is undone, because the dispute is won or the
 /// refund has failed. Give it and what it reverses their dates, or a person is asked.
 #[derive(Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]

@@ -51,6 +51,24 @@ async fn an_invoice_changes_and_its_rest_is_charged() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_lower_total_after_the_payment_is_the_sum_to_refund() -> Result<()> {
+    let (_folder, cluster) = start(1, &[]).await?;
+    let node = &cluster.http_address(1);
+    let granted = permission(node, &begin_version(4_900, 1)).await?;
+    finish(node, &report(&granted, "charged")).await?;
+    let read = invoice_after(node, "get-own-invoice", json!({})).await?;
+    assert_eq!(read["to_refund_minor"], 0);
+
+    let state = refusal(node, &begin_version(4_000, 2)).await?;
+    assert_eq!(state["reason"], "paid");
+    let read = invoice_after(node, "get-own-invoice", json!({})).await?;
+    assert_eq!(read["to_refund_minor"], 900);
+    let over_grpc = cluster.client.get_own_invoice("inv").await?;
+    assert_eq!(over_grpc.to_refund_minor, 900);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_node_refuses_a_request_for_another_ledger_and_names_its_own() -> Result<()> {
     let (_folder, cluster) = start(1, &[]).await?;
     let node = &cluster.http_address(1);
