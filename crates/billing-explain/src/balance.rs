@@ -387,15 +387,19 @@ pub fn entry_remarks(state: &InvoiceFacts, entry: &EntryFacts) -> Vec<String> {
     let first = state.joined_to(entry.id.as_str());
     remarks.extend(first.map(|first| format!("a second id of {first}")));
     if entry.is_debit {
-        // Of an application's payment, the ledger only knows that it was pending.
-        let remark = if state.has_own_charges() {
-            "was pending, probably a bank debit"
-        } else {
-            "bank debit"
-        };
-        remarks.insert(0, remark.to_owned());
+        remarks.insert(0, debit_remark(state).to_owned());
     }
     remarks
+}
+
+/// Returns the remark on a debit. Of an application's payment, the ledger only knows that it was
+/// pending.
+pub fn debit_remark(state: &InvoiceFacts) -> &'static str {
+    if state.has_own_charges() {
+        "probably a bank debit"
+    } else {
+        "bank debit"
+    }
 }
 
 /// Returns the remarks of the released CSV column `entries`, whose contents never change.

@@ -180,10 +180,10 @@ fn words(reason: PersonReason) -> Words {
         },
         PersonReason::InvoiceChanged => Words {
             label: "Invoice changed",
-            sentence: "Your application has changed the invoice after it was paid or credited, so \
-                       billingd keeps the recorded amount and charges no difference.",
-            for_clerk: "Find out what the customer owes. Refund what was too much, or have the \
-                        difference billed as a new invoice. Then tell your operator.",
+            sentence: "The invoice's money does not fit its total, customer or currency any more, \
+                       and billingd charges no difference by itself.",
+            for_clerk: "Find out what the customer owes. Then open each invoice, and follow its \
+                        advice.",
             for_operator: "find out what the customer owes, and follow billingctl invoice explain",
         },
         PersonReason::NoPaymentFound => Words {
@@ -199,9 +199,9 @@ fn words(reason: PersonReason) -> Words {
         PersonReason::LateReturn => Words {
             label: "Returned after cancellation",
             sentence: "A payment has gone back after the invoice was cancelled. \
-                       billingd does not collect that money.",
-            for_clerk: "Find out whether the customer still owes that money. If so, tell your \
-                        operator. Otherwise give up the returned money.",
+                       billingd does not collect that money by itself.",
+            for_clerk: "Find out whether the customer still owes that money. Then open each \
+                        invoice, and follow its advice.",
             for_operator: "find out whether the customer still owes that money, and follow \
                            billingctl invoice explain",
         },
@@ -487,6 +487,10 @@ fn clerk_step(state: &InvoiceFacts, reason: PersonReason) -> Option<&'static str
             "Answer the inquiry at the provider before its deadline. If all of that payment should \
              go back, refund it there instead, which ends the inquiry."
         }
+        PersonReason::LateReturn if state.own_sum().is_none() => {
+            "Find out whether the customer still owes that money. If so, tell your operator. \
+             Otherwise give up the returned money."
+        }
         PersonReason::RefundFailed if state.sums().disputed > 0 => {
             "A chargeback has returned money to the customer, so do not pay that a second time. \
              Mark the failure as checked."
@@ -541,8 +545,8 @@ fn clerk_step(state: &InvoiceFacts, reason: PersonReason) -> Option<&'static str
     })
 }
 
-/// Says how to collect or give up the money that has gone back after a cancellation. A requeue alone
-/// would also charge what the cancellation was meant to give up.
+/// Says how to collect or give up the money that has gone back after a cancellation, on an invoice
+/// without one sum. A requeue alone would also charge what the cancellation was meant to give up.
 fn late_return_step(state: &InvoiceFacts) -> String {
     let id = quoted(state.invoice_id());
     let lower = if state.source.is_some() {

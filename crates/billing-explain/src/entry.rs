@@ -238,8 +238,12 @@ pub fn check_against_balance(state: &InvoiceFacts, action: &RecordAction) -> Res
 }
 
 /// Refuses to lower a stated debt by more than is open, because money would then have to go back.
+/// With one sum, a credit note may also stand for goodwill, or for what was given up.
 pub fn check_credit(state: &InvoiceFacts, credit_minor: i64) -> Result<(), Mistake> {
-    let uncovered = state.uncovered_minor();
+    let uncovered = match state.own_sum() {
+        Some(sum) => (sum.open_minor + state.given_up_minor() + sum.goodwill_minor).max(0),
+        None => state.uncovered_minor(),
+    };
     if state.is_submitted() && credit_minor > uncovered {
         let credit = state.amount_text(credit_minor);
         let open = state.amount_text(uncovered);

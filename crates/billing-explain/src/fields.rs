@@ -1,6 +1,6 @@
 //! Every form in which programs and people see the fields of an invoice: JSON, CSV, the lines of
 //! `billingctl invoice get`, and the details in the web UI. A new field is shown by this file
-//! alone.
+//! alone, except for the lines of [`crate::own_sum`].
 
 use billing_proto::{
     convert::timestamp,
@@ -14,6 +14,7 @@ use crate::{
     attempt::{account, attempt_lines, lease_lines, mode},
     balance::{csv_remarks, entry_amount, entry_date, entry_remarks, kind_name},
     books::origin,
+    cause::Cause,
     collection::{case_name, reason_label},
     decline::last_decline,
     facts::{ActionFacts, EntryFacts, InvoiceFacts},
@@ -206,7 +207,7 @@ impl From<&v1::OwnCharge> for Json {
             in_flight_until: own.in_flight_until.as_ref().map(time), attempts: own.attempts.clone(),
             pending: own.pending.clone(), doubted: own.doubted.clone(), lost: own.lost.clone(),
             next_debt: own.next_debt.clone(), questions: own.questions.clone(),
-            joined: own.joined.clone(), unrecorded: own.unrecorded.clone(),
+            joined: own.joined.clone(), unrecorded: own.unrecorded.clone(), sum: own.sum.as_ref(),
         }
     }
 }
@@ -512,6 +513,7 @@ impl InvoiceRow {
             mode_name(state).to_owned(),
             state.payment_ids().join(", "),
             match self.reason_for_people() {
+                reason if state.cause() == Some(Cause::OpenSum) => reason,
                 _ if state.api_status() == InvoiceStatus::Paid => String::new(),
                 reason if reason.is_empty() => last_decline(state).unwrap_or_default().to_owned(),
                 reason => reason,
@@ -549,9 +551,13 @@ impl InvoiceRow {
     }
 
     /// As [`InvoiceRow::reason`], with the names of customers. The question comes in its place if
-    /// the invoice needs its total, or shows no open amount.
+    /// the invoice needs its total, has an open sum that is not due, or shows no open amount.
     pub fn reason_for_people(&self) -> String {
-        if self.state.awaits_total() || self.state.asked_news().is_some() {
+        let is_about_sum = matches!(
+            self.state.cause(),
+            Some(Cause::OpenSum | Cause::OtherVersion)
+        );
+        if is_about_sum || self.state.awaits_total() || self.state.asked_news().is_some() {
             return question(&self.state);
         }
         self.state
@@ -776,7 +782,11 @@ pub fn all_sums(state: &InvoiceFacts) -> Vec<(&'static str, Option<i64>)> {
     });
     let gap = ("gap", Some(balance.gap.cast_signed()));
     let other = (OTHER_MONEY, Some(state.other_money().cast_signed()));
-    sums.into_iter().chain([gap, other]).collect()
+    let uncollected = (
+        "open, not due",
+        Some(state.uncollected_minor().cast_signed()),
+    );
+    sums.into_iter().chain([uncollected, gap, other]).collect()
 }
 
 /// Formats a sum of [`all_sums`], also if it is zero.

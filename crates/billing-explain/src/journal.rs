@@ -43,8 +43,12 @@ pub fn action_name(state: &InvoiceFacts, action: &ActionFacts) -> String {
             action.other_invoice_id()
         ),
         ActionKind::Strike => format!("the voiding of {named}{of_sum}"),
+        ActionKind::Keep if entry.is_some() && state.own_sum().is_some() => {
+            format!("the decision to keep {sum} of {named}")
+        }
         ActionKind::Keep if entry.is_some() => format!("the decision to keep {named}{of_sum}"),
         ActionKind::Keep => "the decision to keep what was paid".to_owned(),
+        ActionKind::Cancellation if action.amount > 0 => format!("the decision to give up {sum}"),
         ActionKind::Cancellation => "the cancellation".to_owned(),
         ActionKind::Correction => format!("the correction of {named}, now {sum}"),
         ActionKind::Answer if entry.is_some() => format!("the answer about {named}"),
@@ -179,7 +183,10 @@ pub fn refund_reason(state: &InvoiceFacts) -> Option<String> {
     if sums.refunded > 0 {
         paid += &format!(", of which {} were refunded", sum(sums.refunded));
     }
-    let owed = match sums.owed {
+    let goodwill = state
+        .own_sum()
+        .map_or(0, |own| own.goodwill_minor.unsigned_abs());
+    let owed = match sums.owed.saturating_sub(goodwill) {
         0 => "nothing is owed".to_owned(),
         minor => format!("only {} are owed", sum(minor)),
     };
@@ -187,7 +194,7 @@ pub fn refund_reason(state: &InvoiceFacts) -> Option<String> {
         || state
             .undoable()
             .iter()
-            .any(|action| action.kind == ActionKind::Cancellation);
+            .any(|action| action.kind == ActionKind::Cancellation && action.amount == 0);
     // A row with a total is also closed once it is paid, which lowers no debt.
     let is_closed = state
         .row_total()
@@ -196,6 +203,11 @@ pub fn refund_reason(state: &InvoiceFacts) -> Option<String> {
         ", because your database has closed the invoice".to_owned()
     } else if is_cancelled {
         ", because the invoice was cancelled".to_owned()
+    } else if state.given_up_minor() > 0 {
+        let given_up = state.amount_text(state.given_up_minor());
+        format!(", because {given_up} were given up")
+    } else if goodwill > 0 {
+        format!(", because {} were refunded as goodwill", sum(goodwill))
     } else if let Some(total) = state.row_total() {
         format!(" by the total that was {}", origin(total))
     } else if sums.credited > 0 {

@@ -2,7 +2,7 @@
 //! a worker's invoice. No text here counts on a worker, on Stripe, or on a look-up by billingd.
 
 use billing_proto::v1::{self, EntryKind, InvoiceStatus, PersonReason};
-use billing_types::{AuditEvent, Finality, IdempotencyKey, Resolution, ReviewReason};
+use billing_types::{ActionKind, AuditEvent, Finality, IdempotencyKey, Resolution, ReviewReason};
 
 use crate::advice::commands::{await_dispute, correct_total, record_pending, record_refund};
 use crate::advice::{Advice, advice_for};
@@ -128,6 +128,11 @@ pub(crate) fn need(
             advice_for(state)
         }
         (PersonReason::InvoiceChanged, Audience::Operator) => changed(state)?,
+        (PersonReason::InvoiceChanged, Audience::Clerk) if state.own_sum().is_none() => {
+            "Find out what the customer owes. Refund what was too much, or have the difference \
+             billed as a new invoice. Then tell your operator."
+                .to_owned()
+        }
         (PersonReason::OpenDispute, Audience::Operator) if state.step().is_none() => {
             format!(
                 "answer the dispute at the provider before its deadline; {}",
@@ -451,6 +456,15 @@ pub(crate) fn event(event: &AuditEvent) -> Option<(String, Option<String>)> {
         AuditEvent::PutInReview {
             reason: ReviewReason::SecondCharge | ReviewReason::OtherSum,
         } => ("The invoice was set aside for review", None),
+        // The record does not say which of the two it was.
+        AuditEvent::Undone {
+            action: ActionKind::Cancellation,
+            reason,
+            ..
+        } => (
+            "An operator undid a cancellation, or a decision to give money up",
+            reason.as_ref().map(ToString::to_string),
+        ),
         AuditEvent::AttemptOutdated => ("The open amount changed during a charge", None),
         _ => return None,
     };

@@ -1,10 +1,13 @@
-//! What people read about the one sum of an invoice that its application charges itself.
+//! The one sum of an invoice that its application charges itself, and its lines for people.
 //! [`crate::choices`] has the answers. See docs/internals/own-sum.md.
 
 use billing_proto::v1::{self, InvoiceStatus, PersonReason};
 
+use crate::cause::Cause;
 use crate::facts::InvoiceFacts;
-use crate::text::{customer_name, money};
+use crate::json::{Json, object};
+use crate::movements::signed_money;
+use crate::to_collect::IN_QUESTION;
 
 impl InvoiceFacts {
     /// Returns the lines of the invoice's sum. `None`: workers charge the invoice, or its money has
@@ -24,14 +27,9 @@ impl InvoiceFacts {
         }
     }
 
-    /// Returns the most that a person can make due on a PAID or CANCELLED own invoice: its open sum,
-    /// and what its cancellation has given up. The ledger allows less if some was given up before.
-    pub fn reopenable_minor(&self) -> u64 {
-        let given_up = self
-            .own_sum()
-            .filter(|_| self.api_status() == InvoiceStatus::Cancelled)
-            .map_or(0, |sum| sum.given_up_minor.max(0));
-        self.uncollected_minor() + given_up.unsigned_abs()
+    /// Returns what a cancellation and waivers have given up of an own invoice, or 0.
+    pub fn given_up_minor(&self) -> i64 {
+        self.own_sum().map_or(0, |sum| sum.given_up_minor.max(0))
     }
 
     /// Whether a person must make [`InvoiceFacts::uncollected_minor`] due next, or give it up.
@@ -51,45 +49,56 @@ impl InvoiceFacts {
     }
 }
 
-/// Says that a PAID or CANCELLED invoice has an open sum, in lower case and without a full stop.
-pub(crate) fn open_sum_clause(state: &InvoiceFacts) -> String {
-    let open = state.amount_text(state.uncollected_minor().cast_signed());
-    let clause = format!("{open} are neither paid nor given up, and no charge follows by itself");
-    // The ledger does not say whether a person has reopened the invoice.
-    let may_be_repeat = state.api_status() == InvoiceStatus::Cancelled
-        && state
-            .own_sum()
-            .is_some_and(|sum| sum.given_up_minor == 0 && sum.returned_minor == 0);
-    if may_be_repeat {
-        format!(
-            "{clause} (if a person has reopened the invoice, its cancellation may be a late repeat)"
-        )
-    } else {
-        clause
+impl From<&v1::OwnSum> for Json {
+    fn from(sum: &v1::OwnSum) -> Json {
+        object! {
+            total_minor: sum.total_minor, credited_minor: sum.credited_minor,
+            given_up_minor: sum.given_up_minor, goodwill_minor: sum.goodwill_minor,
+            payments_minor: sum.payments_minor, transfers_minor: sum.transfers_minor,
+            shares_received_minor: sum.shares_received_minor,
+            shares_given_minor: sum.shares_given_minor, returned_minor: sum.returned_minor,
+            refunded_minor: sum.refunded_minor, open_minor: sum.open_minor,
+            uncollected_minor: sum.uncollected_minor,
+        }
     }
 }
 
-/// Says why the highest version does not count, in lower case and without a full stop.
-pub(crate) fn version_clause(state: &InvoiceFacts) -> Option<String> {
-    let version = state.asked_version()?;
-    Some(format!(
-        "its application now says that customer {} owes {}, but its money is recorded or running \
-         for customer {} in {}",
-        customer_name(&version.customer_id),
-        money(version.total_minor.unsigned_abs().into(), &version.currency),
-        customer_name(state.customer_id()),
-        state.currency_code()
-    ))
-}
-
-/// Says that a refund has lowered what is owed, in lower case and without a full stop. `None`: no
-/// refund has.
-pub(crate) fn goodwill_clause(state: &InvoiceFacts) -> Option<String> {
-    let goodwill = state.own_sum()?.goodwill_minor;
-    (goodwill > 0).then(|| {
-        format!(
-            "{} were refunded as goodwill, and are owed again only under a higher total",
-            state.amount_text(goodwill)
-        )
-    })
+/// Returns the invoice's sum as labelled amounts, without the lines that are zero. The last line is
+/// the result of the others. Empty: the invoice has no such sum.
+pub fn sum_lines(state: &InvoiceFacts) -> Vec<(&'static str, String)> {
+    let Some(sum) = state.own_sum() else {
+        return Vec::new();
+    };
+    let text = |minor: i64| signed_money(minor.into(), state.currency_code());
+    // The answer decides how much of a refund is goodwill.
+    let goodwill = match state.cause() {
+        Some(Cause::RefundUnexplained) => None,
+        _ => Some(-sum.goodwill_minor),
+    };
+    let terms = [
+        ("total", Some(sum.total_minor)),
+        ("credit notes", Some(-sum.credited_minor)),
+        ("given up", Some(-sum.given_up_minor.max(0))),
+        ("excess kept", Some(-sum.given_up_minor.min(0))),
+        ("goodwill", goodwill),
+        ("payments", Some(-sum.payments_minor)),
+        ("transfers", Some(-sum.transfers_minor)),
+        ("shares received", Some(-sum.shares_received_minor)),
+        ("shares given", Some(sum.shares_given_minor)),
+        ("returns", Some(sum.returned_minor)),
+        ("refunds", Some(sum.refunded_minor)),
+    ];
+    // The ledger hides a sum to refund that it does not trust.
+    let is_excess_hidden = -sum.open_minor > state.sums().to_refund.cast_signed();
+    let result = match sum.open_minor {
+        _ if is_excess_hidden || state.are_sums_in_question() => ("open", None),
+        open @ 0.. => ("open", Some(open)),
+        excess => ("open, to refund", Some(excess)),
+    };
+    terms
+        .into_iter()
+        .filter(|(_, minor)| *minor != Some(0))
+        .chain([result])
+        .map(|(label, minor)| (label, minor.map_or_else(|| IN_QUESTION.to_owned(), text)))
+        .collect()
 }

@@ -1,7 +1,7 @@
 //! Puts the [`Cause`] of an invoice's question into words. [`crate::advice`] has the answers.
 
 use billing_proto::note::{NEWS_OF_LOST_ATTEMPT, review_reason};
-use billing_proto::v1::EntryKind;
+use billing_proto::v1::{ActionKind, EntryKind};
 use billing_types::ReviewReason;
 use billing_types::order::HIGHER_AMOUNT_KEY;
 
@@ -12,8 +12,7 @@ use crate::facts::{InvoiceFacts, StepFacts};
 use crate::journal::rule_change_clause;
 use crate::later_news::unrecorded_clause;
 use crate::own_payment;
-use crate::own_sum::{goodwill_clause, open_sum_clause, version_clause};
-use crate::text::{customer_name, in_quotes};
+use crate::text::{customer_name, in_quotes, money};
 
 /// Says why an invoice is in REVIEW or needs its total, beginning in lower case and with a full stop.
 pub fn question(state: &InvoiceFacts) -> String {
@@ -220,6 +219,50 @@ pub(crate) fn background(audience: Audience, state: &InvoiceFacts) -> Option<Str
         | Cause::VoidRow
         | Cause::MayBeCopy
         | Cause::Unknown => return None,
+    })
+}
+
+/// Says that a PAID or CANCELLED invoice has an open sum, in lower case and without a full stop.
+fn open_sum_clause(state: &InvoiceFacts) -> String {
+    let open = state.amount_text(state.uncollected_minor().cast_signed());
+    let clause = format!("{open} are neither paid nor given up, and no charge follows by itself");
+    // The ledger does not say whether a person has reopened the invoice.
+    let mut actions = state.undoable().iter();
+    let may_be_repeat = actions.any(|action| action.kind == ActionKind::Cancellation)
+        && state
+            .own_sum()
+            .is_some_and(|sum| sum.given_up_minor == 0 && sum.returned_minor == 0);
+    if may_be_repeat {
+        format!(
+            "{clause} (if a person has reopened the invoice, its cancellation may be a late repeat)"
+        )
+    } else {
+        clause
+    }
+}
+
+/// Says why the highest version does not count, in lower case and without a full stop.
+fn version_clause(state: &InvoiceFacts) -> Option<String> {
+    let version = state.asked_version()?;
+    Some(format!(
+        "its application now says that customer {} owes {}, but its money is recorded or running \
+         for customer {} in {}",
+        customer_name(&version.customer_id),
+        money(version.total_minor.unsigned_abs().into(), &version.currency),
+        customer_name(state.customer_id()),
+        state.currency_code()
+    ))
+}
+
+/// Says that a refund has lowered what is owed, in lower case and without a full stop. `None`: no
+/// refund has.
+fn goodwill_clause(state: &InvoiceFacts) -> Option<String> {
+    let goodwill = state.own_sum()?.goodwill_minor;
+    (goodwill > 0).then(|| {
+        format!(
+            "{} were refunded as goodwill, and are owed again only under a higher total",
+            state.amount_text(goodwill)
+        )
     })
 }
 

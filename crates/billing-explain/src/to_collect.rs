@@ -7,6 +7,7 @@ use billing_proto::v1::PersonReason;
 use billing_types::NextStepKind;
 use billing_types::sums_question::{OpenMatters, SumsQuestion};
 
+use crate::cause::Cause;
 use crate::facts::InvoiceFacts;
 use crate::later_news::unrecorded_clause;
 use crate::prose::without_amount_due;
@@ -21,8 +22,12 @@ impl InvoiceFacts {
     /// takes it from here.
     pub fn to_collect(&self) -> Option<i64> {
         let open = self.open_minor();
-        let is_known = self.sums_question().is_none() && self.unrecorded_news().is_empty();
-        (open == 0 || is_known).then_some(open)
+        (open == 0 || !self.are_sums_in_question()).then_some(open)
+    }
+
+    /// Whether an answer may still change what is owed or held.
+    pub(crate) fn are_sums_in_question(&self) -> bool {
+        self.sums_question().is_some() || !self.unrecorded_news().is_empty()
     }
 
     /// Formats [`InvoiceFacts::to_collect`] for a table. Empty: nothing is open.
@@ -91,7 +96,9 @@ impl InvoiceFacts {
         let matters = OpenMatters {
             step: step.flatten(),
             has_finding: collection.is_some_and(|collection| !collection.findings.is_empty()),
-            is_changed: self.person_reason() == Some(PersonReason::InvoiceChanged),
+            // An open sum has that reason too, and is known.
+            is_changed: self.person_reason() == Some(PersonReason::InvoiceChanged)
+                && self.cause() != Some(Cause::OpenSum),
             may_lack_payments: self.person_reason() == Some(PersonReason::NoPaymentFound),
             has_unnamed_payment: !self.unnamed_payments().is_empty(),
             books_differ: self.books().is_some_and(|books| books.differs),

@@ -392,7 +392,9 @@ impl Action {
             Action::RetryWithDefault => may_retry && names_method,
             Action::Requeue if cause == Some(Cause::DisputeMayBeCounted) => true,
             Action::Requeue if state.own_sum().is_some() && status == Cancelled => false,
-            Action::Reopen => state.reopenable_minor() > 0,
+            Action::Reopen => {
+                state.uncollected_minor() > 0 || (status == Cancelled && state.given_up_minor() > 0)
+            }
             Action::GiveUp => state.uncollected_minor() > 0,
             Action::Requeue => owed && attempt.is_none() && matches!(status, Cancelled | Review),
             Action::Charged if state.is_debit_running() => false,

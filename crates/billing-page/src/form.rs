@@ -123,12 +123,9 @@ impl Form {
                 self.date = now.date().saturating_add(DEFERRAL_DAYS.days()).to_string()
             }
             Action::Refund => self.suggest_refund(state),
-            Action::Reopen => {
-                let minor = match state.uncollected_minor() {
-                    0 => state.reopenable_minor(),
-                    open => open,
-                };
-                self.amount = decimal(minor.cast_signed(), state.currency_code());
+            Action::Reopen if state.uncollected_minor() > 0 => {
+                let open = state.uncollected_minor().cast_signed();
+                self.amount = decimal(open, state.currency_code());
             }
             Action::Strike => self.suggest_strike(state),
             Action::Join => self.suggest_join(state),

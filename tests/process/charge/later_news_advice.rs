@@ -227,8 +227,15 @@ async fn a_typed_refund_and_its_news_count_once() -> Result<()> {
         pay(&cluster, id).await?;
         let transfer = format!("invoice paid {id} --reference bank-{id} --amount 20.00");
         billingctl(&cluster, &transfer, 0, &["REVIEW", "TEXT is the"]).await?;
-        follow_with(&cluster, id, "refund 20.00", &[("TEXT", typed)])?;
-        let news = PaymentNews::refunded(id, &format!("pi_{id}"), "re_1", 2_000);
+        // The operator has refunded at the provider, although the advice names the transfer.
+        let payment = format!("pi_{id}");
+        let values = [
+            ("PAYMENT_ID", &*payment),
+            ("AMOUNT", "20.00"),
+            ("TEXT", typed),
+        ];
+        follow_with(&cluster, id, "do not refund it again", &values)?;
+        let news = PaymentNews::refunded(id, &payment, "re_1", 2_000);
         tell(&cluster, id, news).await?;
     }
     expect_question(&cluster, "worded", "typed by a person", "MAY_REPEAT_NEWS").await?;

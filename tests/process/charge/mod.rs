@@ -14,3 +14,4 @@ mod own_exports;
 mod own_invoices;
 mod own_needs;
 mod own_payment_advice;
+mod own_sum;

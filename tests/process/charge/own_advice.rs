@@ -156,10 +156,8 @@ async fn no_refund_is_advised_before_the_question_about_separate_money() -> Resu
     };
     let charge = OwnCharge::new("short", TOTAL, "EUR", "cus-2");
     cluster.client.charge_once(&charge, "app/1", short).await?;
-    ensure!(explain(&cluster, "short")?.contains("gives up the open 10.00 EUR"));
-    let paid = advised(&cluster, "short", "under a new reference")?;
-    follow(&cluster, "short", "10.00 EUR is still owed", "FAILED")?;
-    shell(&cluster, &paid.replace("AMOUNT", "70.00"))?.expect(0, &["10.00 EUR"])?;
+    ensure!(!explain(&cluster, "short")?.contains("gives up"));
+    follow(&cluster, "short", "otherwise confirm it", "FAILED")?;
     follow(&cluster, "short", "once the customer can pay", "PENDING")?;
     let rest = charge.amount_minor(1_000);
     let state = app

@@ -11,7 +11,7 @@ use billing_testkit::harness::application::{Application, Fate, TOTAL, bill};
 use billing_testkit::harness::steps::{billingctl, one_node, run_in, shell, start_cluster};
 use billing_testkit::harness::{Cluster, TIMEOUT, wait_until};
 
-use crate::charge::own_advice::{advised, follow};
+use crate::charge::own_advice::follow;
 
 /// Long enough for a node's refusal to arrive.
 const SHORT_DEADLINE: Duration = Duration::from_secs(5);
@@ -82,12 +82,12 @@ async fn the_advice_about_a_fee_after_the_payment_ends_the_listing() -> Result<(
     assert_eq!(charge(client, &raised).await?, Err(ChargeReason::Paid));
     let list = "invoice list --needs-person invoice_changed -o name";
     assert_eq!(billingctl(&cluster, list, 0, &[]).await?.trim(), "inv");
-    follow(&cluster, "inv", "under an id of its own; then", "PAID")?;
+    follow(&cluster, "inv", "otherwise give it up", "PAID")?;
     assert_eq!(charge(client, &raised).await?, Err(ChargeReason::Paid));
     let read = client.get_own_invoice("inv").await?;
     assert!(!read.needs_person);
 
-    // The bank returns the payment, and the operator had not billed the fee.
+    // The bank returns the payment, and the fee stays given up.
     let payment = read.state.context("a state")?.payment_id;
     client
         .report_payment(PaymentNews::returned("inv", &payment, "ret-1", 4_900))
@@ -95,11 +95,12 @@ async fn the_advice_about_a_fee_after_the_payment_ends_the_listing() -> Result<(
     client.retry_own_invoice("inv", "card-2").await?;
     assert_eq!(
         charge(client, &raised).await?,
-        Err(ChargeReason::NeedsPerson)
+        Err(ChargeReason::OtherAmount)
     );
-    let line = advised(&cluster, "inv", "state the new total")?;
-    shell(&cluster, &line.replace("TOTAL_MINOR", "5400"))?.expect(0, &[])?;
-    assert_eq!(charge(client, &raised).await?, Ok(5_400));
+    assert_eq!(
+        charge(client, &raised.amount_minor(4_900)).await?,
+        Ok(4_900)
+    );
     Ok(())
 }
 
@@ -114,7 +115,7 @@ async fn the_advice_about_a_fee_after_a_full_credit_ends_the_listing() -> Result
     let raised = invoice("inv", TOTAL + 500).version(1);
     assert_eq!(charge(client, &raised).await?, Err(ChargeReason::Cancelled));
     assert!(client.get_own_invoice("inv").await?.needs_person);
-    follow(&cluster, "inv", "under an id of its own; then", "CANCELLED")?;
+    follow(&cluster, "inv", "otherwise give it up", "CANCELLED")?;
     assert!(!client.get_own_invoice("inv").await?.needs_person);
     Ok(())
 }

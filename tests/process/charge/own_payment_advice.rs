@@ -392,11 +392,10 @@ async fn a_return_after_a_cancellation_is_given_up_or_collected_without_the_canc
         )
         .await?;
     }
-    follow(&cluster, "void", "give the returned money up", "CANCELLED")?;
+    let give_up = "invoice answer void --return-checked";
+    billingctl(&cluster, give_up, 0, &["CANCELLED"]).await?;
 
-    let credit = advised(&cluster, "owed", "as a credit note")?.replace("AMOUNT", "19.00");
-    shell(&cluster, &credit)?.expect(0, &["CANCELLED"])?;
-    follow(&cluster, "owed", "reopen all that is unpaid", "PENDING")?;
+    follow(&cluster, "owed", "show 61.00 EUR as owed", "PENDING")?;
     assert_eq!(
         cluster.client.get_own_invoice("owed").await?.due_minor,
         KEPT

@@ -218,6 +218,8 @@ async fn a_worker_records_a_transfer_and_only_an_operator_takes_it_back() -> Res
         undo.clone(),
         confirmed,
         v1::ActRequest::new(Action::Correct(correct)),
+        v1::ActRequest::new(Action::GiveUp(v1::GiveUpAction::new("inv-1", 1))),
+        v1::ActRequest::new(Action::Reopen(v1::ReopenAction::new("inv-1", 1, "fee"))),
         v1::ActRequest::new(Action::AcceptNewRules(v1::AcceptNewRulesAction::new(
             "inv-1",
         ))),
@@ -250,6 +252,13 @@ async fn a_clerk_decides_about_money_at_any_node_and_reports_no_payment() -> Res
         ("charge strike inv-1 --reference t1 --evidence typo", 0, ""),
         ("invoice cancel inv-2 --reason duplicate", 0, ""),
         ("invoice requeue inv-2 --reason mistake", 0, ""),
+        // The ledger refuses these two, so the role has passed.
+        ("invoice answer inv-2 --give-up 0.01", 1, "open sum"),
+        (
+            "invoice requeue inv-2 --reason fee --amount 0.01",
+            1,
+            "application",
+        ),
         ("invoice history inv-2", 0, "clerk (127.0.0.1)"),
         ("invoice generate 1 --submit", 2, "this needs the role gate"),
         ("cluster allow-charges --evidence none", 2, "role operator"),

@@ -21,8 +21,8 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
         Action::ResolveNotCharged { .. } => "resolve it as not charged".to_owned(),
         Action::Requeue { .. } => "reopen the invoice".to_owned(),
         Action::Cancel { .. } => "cancel the invoice".to_owned(),
-        Action::Reopen { amount, .. } => format!("reopen the invoice for {}", sum(amount)),
-        Action::ReopenPart { .. } => "reopen it for that part, which gives up the rest".to_owned(),
+        Action::Reopen { amount, .. } => format!("reopen the invoice for {}{}", sum(amount), repeat_call(true)),
+        Action::ReopenPart { .. } => format!("reopen it for that part, which gives up the rest{}", repeat_call(true)),
         Action::GiveUp { amount, .. } => format!("give up {}", sum(amount)),
         Action::RestateVersion { .. } => {
             "have the application state those under a higher version".to_owned()

@@ -83,9 +83,9 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
             format!("{} --reason TEXT", command("invoice requeue", invoice))
         }
         Action::Cancel { invoice } => cancel(invoice),
-        Action::Reopen { invoice, amount } => reopen(invoice, &sum(amount)),
+        Action::Reopen { invoice, amount } => reopen(invoice, &sum(amount)) + repeat_call(true),
         Action::ReopenPart { invoice, .. } => {
-            reopen(invoice, "AMOUNT") + "; that gives up the rest"
+            reopen(invoice, "AMOUNT") + "; that gives up the rest" + repeat_call(true)
         }
         Action::GiveUp { invoice, amount } => format!(
             "give it up: {}",

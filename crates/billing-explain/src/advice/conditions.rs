@@ -182,10 +182,11 @@ pub(super) fn clause(
             recorded,
         } => more_went_back(payment, *is_refund, recorded),
         Condition::RefundUnrecorded { recorded } if recorded.is_empty() => {
-            "your provider or bank shows a refund for this invoice already".to_owned()
+            "your provider or bank shows a refund for this invoice already (a failed one does not count)".to_owned()
         }
         Condition::RefundUnrecorded { recorded } => format!(
-            "your provider or bank shows another refund for this invoice than {}",
+            "your provider or bank shows another refund for this invoice than {} (a failed one does \
+             not count)",
             receipt_names(recorded)
         ),
         Condition::LessWentBack { entry } => format!(

@@ -123,9 +123,8 @@ pub fn strike_advice(state: &InvoiceFacts, entry_id: &str) -> String {
     commands::strike(state.invoice_id(), entry_id, may_be_slip(state, entry_id))
 }
 
-/// Warns that a bank can still return a debit of this invoice, in lower case and without a full
-/// stop. `refunded` is the payment that is to be refunded. `None`: the invoice has no such debit.
-pub fn debit_warning(state: &InvoiceFacts, refunded: &str) -> Option<String> {
-    state.debit_at_risk(refunded)?;
+/// Warns that a bank can still return a payment of this invoice, in lower case and without a full
+/// stop. `refunded` is the payment that is to be refunded. `None`: the invoice has no such payment.
+pub fn return_warning(state: &InvoiceFacts, refunded: &str) -> Option<String> {
     conditions::can_return(Audience::Clerk, &risk_of_refund(state, refunded)?)
 }

@@ -1,7 +1,7 @@
 //! The answers about money that may have to go back. No choice refunds anything while a dispute is
 //! open, because a lost dispute would take the money a second time.
 
-use billing_proto::v1::{self, EntryKind};
+use billing_proto::v1::EntryKind;
 
 use super::common::{
     check_receipts, confirm, id, receipt, recorded, state_debt, state_debt_if_other,
@@ -169,12 +169,10 @@ pub(super) fn overpaid(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
         return refund_of_step(state, step, Condition::Always);
     }
     // The ledger accepts too much money only from a single payment, or if it was given up before.
-    let was_given_up = |sum: &v1::OwnSum| sum.given_up_minor >= step.amount.cast_signed();
+    let was_given_up = (1..=state.given_up_minor()).contains(&step.amount.cast_signed());
     let if_owed = match state.payments.as_slice() {
         [only] => confirm(state, only.as_str(), Confirmation::KeepsOverpayment),
-        _ if state.own_sum().is_some_and(was_given_up) => {
-            confirm(state, step.entry_id(), Confirmation::KeepsOverpayment)
-        }
+        _ if was_given_up => confirm(state, step.entry_id(), Confirmation::KeepsOverpayment),
         _ if state.has_own_charges() => state_debt(state),
         _ => return refund_of_step(state, step, Condition::Always),
     };

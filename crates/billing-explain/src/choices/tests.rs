@@ -189,6 +189,81 @@ const TABLE: &[(NextStepKind, &str, &str, &[&str])] = {
             "MoreWentBack: RecordMoneyBack",
             "Always: CheckNews",
         ]),
+        (ConfirmOrStrike, "p1 70", "one sum, ours p1 70", &[
+            "NoSeparateMoney: Strike p1, AdviceBeforeRetry",
+            "PaymentUnrecorded: RecordTransfers",
+            "EntryAmountDiffers: CorrectEntry",
+            "Always: Confirm Belongs",
+        ]),
+        (ConfirmOrStrike, "p1 90", "one sum, outside p1 90", &[
+            "NoSeparateMoney: Strike p1, AdviceBeforeRetry",
+            "EntryNotForInvoice: Strike p1 without a command, RecordElsewhere",
+            "EntryAmountDiffers: CorrectEntry",
+            "Always: Confirm Belongs",
+        ]),
+        (ConfirmOrStrike, "p2 30", "one sum, ours p1 80, ours p2 30", &[
+            "SamePayment: JoinPayments",
+            "NoSeparateMoney: Strike p2, AdviceBeforeRetry",
+            "PaymentUnrecorded: RecordTransfers",
+            "EntryAmountDiffers: CorrectEntry",
+            "Always: Confirm Belongs",
+        ]),
+        (ConfirmOrStrike, "p1 80", "one sum, ours p1 80, dollars", &[
+            "NoSeparateMoney: Strike p1, AdviceBeforeRetry",
+            "PaymentUnrecorded: RecordTransfers",
+            "EntryAmountDiffers: ReplaceEntry",
+            "RefundUnrecorded: RecordRefunds",
+            "PaidTooMuch: Refund an unknown part of p1 ByHand, PaymentCanReturn",
+            "Always: Confirm Belongs",
+        ]),
+        (Refund, "p1 20", "one sum, ours p1 100", &[
+            "NoSeparateMoney: Strike p1",
+            "RefundUnrecorded: RecordRefunds",
+            "PaidTooMuch: Refund 20 of p1 ByHand, PaymentCanReturn",
+            "Always: Confirm KeepsOverpayment",
+        ]),
+        (KeepOrRefund, "p1 30", "one sum, transfer t1 30, ours p1 80", &[
+            "OwedAlthoughGivenUp: Confirm KeepsPayment",
+            "SamePayment: JoinPayments",
+            "NoSeparateMoney: Strike t1",
+            "NoSeparateMoney: Strike p1",
+            "RefundUnrecorded: RecordRefunds",
+            "Always: Refund 30 of t1 ByHand",
+        ]),
+        (Unspecified, "", "one sum, ours p1 75, listed PAID", &[
+            "EntriesMissing: RecordEntries",
+            "OwedHere: Reopen 5",
+            "PartOwedHere: ReopenPart",
+            "Always: GiveUp 5",
+        ]),
+        (Unspecified, "", "one sum, ours p1 80, lost 30, listed CANCELLED", &[
+            "Reversed: Reverse",
+            "CollectedAgain: ResolvePending",
+            "EntriesMissing: RecordEntries",
+            "OwedHere: Reopen 30, NeedsConsent",
+            "PartOwedHere: ReopenPart, NeedsConsent",
+            "Always: GiveUp 30",
+        ]),
+        (Unspecified, "", "one sum, ours p1 75, other customer, listed PAID", &[
+            "RecordedPayerIsRight: RestateVersion",
+            "RefundUnrecorded: RecordRefunds",
+            "PaidTooMuch: Refund up to 75 of p1 ByHand, PaymentCanReturn",
+            "Always: Confirm KeepsPayer, VersionDoesNotCount",
+        ]),
+        (Refund, "p1 20", "one sum, ours p1 100, other customer, listed REVIEW", &[
+            "RecordedPayerIsRight: RestateVersion",
+            "Always: Confirm KeepsPayer, VersionDoesNotCount",
+        ]),
+        (Unspecified, "", "one sum, transfer t1 30, other customer, listed PENDING", &[
+            "RecordedPayerIsRight: RestateVersion",
+            "Always: Cancel, VersionDoesNotCount",
+        ]),
+        (Unspecified, "", "one sum, pending p1, other customer, listed WAITING", &[
+            "PendingSucceeded: ResolveSucceeded, ReturnMayFollow",
+            "PendingEnded: ResolveFailed",
+            "RecordedPayerIsRight: RestateVersion",
+            "Always: Wait",
+        ]),
         (ListPayment, "t1 30", "open row, transfer t1 30", &[
             "EntryNotForInvoice: Strike t1, RecordElsewhere",
             "RowLacks: BookInTable",
@@ -358,12 +433,14 @@ fn own_charge(message: &mut v1::InvoiceBalance) -> &mut v1::OwnCharge {
 }
 
 /// Builds the invoice `inv-1` of 80 euros in REVIEW. A fact about an entry refers to the last one.
+/// `listed STATUS` gives it that status and the reason `invoice_changed`, and a step only in REVIEW.
 fn given(kind: NextStepKind, step: &str, facts: &str) -> InvoiceFacts {
     let mut message = v1::InvoiceBalance::default();
     let mut invoice = v1::GetInvoiceResponse::default();
     let mut journal = v1::Journal::default();
     let mut entries: Vec<v1::Entry> = Vec::new();
     message.set_owner(v1::Owner::Operator);
+    invoice.set_status(v1::InvoiceStatus::Review);
     for fact in facts.split_terminator(", ") {
         let last = entries.len().saturating_sub(1);
         match fact.split(' ').collect::<Vec<_>>()[..] {
@@ -407,6 +484,18 @@ fn given(kind: NextStepKind, step: &str, facts: &str) -> InvoiceFacts {
             }
             ["application"] => message.set_owner(v1::Owner::Api),
             ["own", "charges"] => own_charge(&mut message).holder = "app/1".to_owned(),
+            ["one", "sum"] => own_charge(&mut message).sum = Some(v1::OwnSum::default()),
+            ["other", "customer"] => {
+                let version = own_charge(&mut message).next_debt.get_or_insert_default();
+                version.customer_id = "ben".to_owned();
+            }
+            ["listed", name] => {
+                let status = v1::InvoiceStatus::from_str_name(&format!("INVOICE_STATUS_{name}"));
+                invoice.set_status(status.unwrap());
+                let collection = message.collection.get_or_insert_default();
+                collection.set_case(v1::CollectionCase::NeedsPerson);
+                collection.set_reason(v1::PersonReason::InvoiceChanged);
+            }
             ["holders", "ended"] => own_charge(&mut message).holders_ended = true,
             ["in", "flight"] => invoice.open_attempt.get_or_insert_default().look_up_in_ms = 1_000,
             [status @ ("pending" | "unclear"), id] => {
@@ -472,7 +561,21 @@ fn given(kind: NextStepKind, step: &str, facts: &str) -> InvoiceFacts {
     balance.due_minor = (balance.owed_minor - balance.paid_minor).max(0);
     balance.to_refund_minor = (balance.paid_minor - balance.owed_minor).max(0);
     balance.entries = entries;
-    invoice.set_status(v1::InvoiceStatus::Review);
+    let open_minor = balance.owed_minor - balance.paid_minor;
+    let status = invoice.status();
+    let own = message
+        .collection
+        .as_mut()
+        .and_then(|collection| collection.own_charge.as_mut());
+    if let Some(sum) = own.and_then(|own| own.sum.as_mut()) {
+        sum.open_minor = open_minor;
+        if matches!(
+            status,
+            v1::InvoiceStatus::Paid | v1::InvoiceStatus::Cancelled
+        ) {
+            sum.uncollected_minor = std::mem::take(&mut balance.due_minor);
+        }
+    }
     invoice.invoice = Some(v1::Invoice {
         invoice_id: "inv-1".to_owned(),
         customer_id: "ana".to_owned(),
@@ -485,7 +588,7 @@ fn given(kind: NextStepKind, step: &str, facts: &str) -> InvoiceFacts {
     message.decline_code = Some(String::new());
     message.invoice = Some(invoice);
     message.journal = Some(journal);
-    message.next_step = Some(next_step);
+    message.next_step = (status == v1::InvoiceStatus::Review).then_some(next_step);
     message.into()
 }
 
@@ -534,7 +637,9 @@ fn summary(choice: &Choice) -> String {
         Action::ConfirmDue {
             amount, then_call, ..
         } => format!(" {}{}", amount / 100, call(then_call)),
-        Action::AcceptRise { amount, .. } => format!(" {}", amount / 100),
+        Action::AcceptRise { amount, .. }
+        | Action::Reopen { amount, .. }
+        | Action::GiveUp { amount, .. } => format!(" {}", amount / 100),
         Action::ExplainRefund { was_gift, .. } => format!(" {was_gift}"),
         Action::MoveMoney { void, copy } => format!(" from {void} to {copy}"),
         _ => String::new(),
@@ -634,6 +739,23 @@ fn the_words_name_each_check_before_its_command() {
     for (kind, step, facts, words) in rows {
         let advice = crate::advice_for(&given(kind, step, facts));
         assert!(advice.contains(words), "{advice}");
+    }
+}
+
+#[test]
+fn the_sum_has_a_result_only_if_no_answer_changes_it() {
+    use NextStepKind::{ConfirmOrStrike, Refund, Unspecified};
+    #[rustfmt::skip]
+    let rows = [
+        (Unspecified, "", "one sum, ours p1 75, listed PAID", "5.00 EUR"),
+        (Refund, "p1 20", "one sum, ours p1 100", "-20.00 EUR"),
+        (Refund, "p1 20", "one sum, ours p1 100, other customer, listed REVIEW", "in question"),
+        (Refund, "p1 20", "one sum, ours p1 100, unrecorded return", "in question"),
+        (ConfirmOrStrike, "p1 70", "one sum, ours p1 70", "in question"),
+    ];
+    for (kind, step, facts, wanted) in rows {
+        let lines = crate::own_sum::sum_lines(&given(kind, step, facts));
+        assert_eq!(lines.last().unwrap().1, wanted, "{facts}");
     }
 }
 

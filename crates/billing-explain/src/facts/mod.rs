@@ -149,7 +149,8 @@ pub struct EntryFacts {
     pub moved: u64,
     /// For a share of another invoice's payment: that invoice.
     pub split_from: Option<InvoiceId>,
-    /// The payment is a bank debit, which the customer's bank can return even after a refund.
+    /// The payment is a bank debit, which the customer's bank can return even after a refund. For an
+    /// application's payment that is a guess, because it was pending.
     pub is_debit: bool,
     /// A person has recorded it, and the provider has not reported it. False without a journal.
     pub is_typed: bool,

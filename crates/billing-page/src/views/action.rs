@@ -281,9 +281,10 @@ fn amount(request: &Request<'_>, preview: &Preview) -> String {
             before.amount_text(step.amount.cast_signed())
         }
         Action::StateTotal => after.total_text(),
+        Action::GiveUp => before.amount_text(before.uncollected_minor().cast_signed()),
         Cancel if before.to_collect().is_none() => String::new(),
         Cancel => before.amount_text(before.uncancelled_minor()),
-        Counted | Requeue | Retry | RetryWithNewMethod | RetryWithDefault => {
+        Counted | Action::Reopen | Requeue | Retry | RetryWithNewMethod | RetryWithDefault => {
             after.amount_text(after.to_collect().unwrap_or(0))
         }
         Correct | KeepPayment => {
@@ -327,6 +328,9 @@ fn subject(request: &Request<'_>) -> Markup {
                 (fact(&entry_name(entry.kind), entry.id.as_str()))
                 (fact("Recorded with", &entry_amount(entry)))
                 (fact("Dated", &date))
+            }
+            @if action == Action::Reopen {
+                (fact("Given up", &state.amount_text(state.given_up_minor())))
             }
             @if action == Action::CheckNews {
                 (fact("News", &capitalized(&question(state))))

@@ -10,7 +10,7 @@ use billing_explain::text::clean;
 use billing_proto::v1::ActionKind;
 use maud::{Markup, html};
 
-use super::buttons::{button, correct_url, form_url, primary_button, undo_url, wording};
+use super::buttons::{correct_url, form_url, invoice_button, primary_button, undo_url, wording};
 use crate::actions::Action;
 use crate::offers::Offers;
 use crate::visit::{Visit, invoice_url};
@@ -50,7 +50,7 @@ pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -> Marku
         div #next-actions .buttons {
             @for action in &offers.next {
                 @if Some(*action) == offers.recommended { (primary_button(*action, id)) }
-                @else { (button(visit, *action, id)) }
+                @else { (invoice_button(*action, state)) }
             }
             @if let Some(url) = correction.filter(|_| visit.is_clerk()) {
                 a.button href=(url) { (wording(Action::Correct).0) }
@@ -67,7 +67,7 @@ pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -> Marku
             details #new-method {
                 summary { "Has the customer given you another payment method?" }
                 div.buttons {
-                    @for action in &offers.with_new_method { (button(visit, *action, id)) }
+                    @for action in &offers.with_new_method { (invoice_button(*action, state)) }
                 }
             }
         }
@@ -75,7 +75,7 @@ pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -> Marku
             details #more {
                 summary { "More actions" }
                 div #other-actions .buttons {
-                    @for action in &offers.others { (button(visit, *action, id)) }
+                    @for action in &offers.others { (invoice_button(*action, state)) }
                 }
             }
         }

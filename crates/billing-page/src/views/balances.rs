@@ -22,7 +22,7 @@ pub fn balances(request: &Request<'_>, preview: Option<&Preview>) -> Markup {
     };
     let given_up = own_before.sums().owed.cast_signed() - own_after.sums().owed.cast_signed();
     html! {
-        @if matches!(action, Action::Confirm | Action::Requeue) && given_up > 0 {
+        @if matches!(action, Action::Confirm | Action::Requeue | Action::Reopen) && given_up > 0 {
             (banner("warn", &format!("This gives up {}.", state.amount_text(given_up)),
                 "billingd will not charge that rest.", html! {}))
         }

@@ -330,6 +330,19 @@ pub fn button(visit: &Visit<'_>, action: Action, id: &str) -> Markup {
     }
 }
 
+/// A link to the form of an action that is offered for this invoice. An answer about an open sum
+/// names that sum.
+pub fn invoice_button(action: Action, state: &InvoiceFacts) -> Markup {
+    let title = wording(action).0;
+    let open = state.amount_text(state.uncollected_minor().cast_signed());
+    let label = match action {
+        Action::Reopen if !open.is_empty() => format!("{title} for {open}"),
+        Action::GiveUp => format!("{title} {open}"),
+        _ => title.to_owned(),
+    };
+    html! { a.button href=(form_url(action, state.invoice_id())) { (label) } }
+}
+
 /// As [`button`], for the one action that a page recommends.
 pub fn primary_button(action: Action, id: &str) -> Markup {
     html! { a.button.primary href=(form_url(action, id)) { (wording(action).0) } }

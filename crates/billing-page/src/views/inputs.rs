@@ -1,8 +1,8 @@
 //! The fields of an action's form. Those with `data-previewed` change the result, so assets/page.js
 //! asks for a new preview when one changes.
 
-use billing_explain::advice::debit_warning;
-use billing_explain::balance::entry_amount;
+use billing_explain::advice::return_warning;
+use billing_explain::balance::{debit_remark, entry_amount};
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::text::{clean, money};
 use billing_types::limits::{EVIDENCE_BYTES_MAX, TEXT_BYTES_MAX};
@@ -33,10 +33,11 @@ pub fn inputs(visit: &Visit<'_>, request: &Request<'_>) -> Markup {
         @if action.picks_pending() { (pending_choice(action, state, form)) }
         @if action == Action::Strike { (void_options(state, form)) }
         @if action == Action::Refund {
-            @if let Some(warning) = debit_warning(state, &form.entry) {
+            @if let Some(warning) = return_warning(state, &form.entry) {
+                @let what = if state.has_own_charges() { "payment" } else { "debit" };
                 div.previewed {
-                    (banner("warn", "A debit can still be returned.", &format!("{warning}."),
-                        html! {}))
+                    (banner("warn", &format!("A {what} can still be returned."),
+                        &format!("{warning}."), html! {}))
                 }
             }
         }
@@ -106,7 +107,7 @@ fn entry_choice(action: Action, state: &InvoiceFacts, form: &Form) -> Markup {
                             bdi { (clean(entry.id.as_str())) }
                             small {
                                 (entry_name(entry.kind)) ", " (entry_amount(entry))
-                                @if entry.is_debit { ", bank debit" }
+                                @if entry.is_debit { ", " (debit_remark(state)) }
                             }
                         }
                     }
@@ -264,6 +265,10 @@ fn part_inputs(visit: &Visit<'_>, split: &Split, form: &Form) -> Markup {
 fn amount_input(action: Action, state: &InvoiceFacts, form: &Form) -> Markup {
     let (label, hint) = match action {
         Action::Charged => ("Amount", "Only if it is not that of the charge."),
+        Action::Reopen => (
+            "Amount that becomes due",
+            "At most what is open or given up, with its decimal places.",
+        ),
         Action::StateDebt => ("Whole invoice amount", "Including what is paid already."),
         Action::StateTotal => (
             "Total",

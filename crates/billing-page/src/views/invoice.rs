@@ -7,6 +7,7 @@ use billing_explain::facts::InvoiceFacts;
 use billing_explain::fields::{details, sums};
 use billing_explain::invoice::due;
 use billing_explain::journal::refund_reason;
+use billing_explain::own_sum::sum_lines;
 use billing_explain::story;
 use billing_explain::text::{clean, customer_name};
 use maud::{Markup, html};
@@ -140,15 +141,30 @@ fn balance(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
     html! {
         section #balance .card {
             h2 { "Balance" }
-            dl.sums {
-                @for (label, value) in sums(state) {
-                    div data-key=(label) { dt { (sum_name(label)) } dd { strong { (value) } } }
+            @if state.own_sum().is_some() { (own_sum(state)) } @else {
+                dl.sums {
+                    @for (label, value) in sums(state) {
+                        div data-key=(label) { dt { (sum_name(label)) } dd { strong { (value) } } }
+                    }
                 }
             }
             (other_money(state))
             (entries(state, &visit.zone))
             @if state.awaits_total() || (state.rise().is_some() && state.row_total().is_some()) {
                 (both_books(state))
+            }
+        }
+    }
+}
+
+/// Renders the sum of an own invoice line by line, with its result in the last row.
+fn own_sum(state: &InvoiceFacts) -> Markup {
+    html! {
+        table #sum {
+            tbody {
+                @for (label, value) in sum_lines(state) {
+                    tr { th scope="row" { (sum_name(label)) } td.number { (value) } }
+                }
             }
         }
     }

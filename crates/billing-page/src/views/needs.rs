@@ -108,10 +108,13 @@ fn findings_card(findings: &[String]) -> Markup {
 /// Returns the sum that an invoice's need is about.
 fn sum_at_stake(state: &InvoiceFacts) -> String {
     let to_refund = state.sums().to_refund.cast_signed();
+    let uncollected = state.uncollected_minor().cast_signed();
     if let Some(dispute) = state.open_disputes().first() {
         format!("{} disputed", dispute_amount(state, dispute))
     } else if to_refund > 0 && state.cause() != Some(Cause::PaidAlthoughCancelled) {
         format!("{} too much", state.amount_text(to_refund))
+    } else if uncollected > 0 {
+        format!("{} open", state.amount_text(uncollected))
     } else if state.open_minor() > 0 {
         state.to_collect_text()
     } else {

@@ -71,6 +71,9 @@ pub enum Charge {
     /// because an unknown reference records a new payment. After a restore, record a lost transfer
     /// with `invoice paid` before you confirm it.
     ///
+    /// If an application charges the invoice, to confirm a payment in question never changes what
+    /// is owed. For any other recorded payment, --charged gives up the open sum or keeps the excess.
+    ///
     /// A reference is refused if it has paid another invoice, or if it is another payment (pi_...)
     /// than the attempt's own.
     ///

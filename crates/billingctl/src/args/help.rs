@@ -24,11 +24,11 @@ const DAILY_FLAGS: &[(&str, &str)] = &[
     ),
     (
         "billingctl invoice requeue",
-        "--reason --file --customer --dry-run --yes",
+        "--reason --amount --file --customer --dry-run --yes",
     ),
     (
         "billingctl invoice answer",
-        "--same-payment --stands --reversed --news-checked --return-checked --look-up-checked",
+        "--same-payment --stands --reversed --news-checked --give-up --return-checked --look-up-checked",
     ),
     (
         "billingctl charge resolve",

@@ -265,7 +265,8 @@ pub enum Invoice {
     Correct(Correct),
     /// Answer a question about a payment's id, a return, a refund, an upgrade's sums, or a row.
     ///
-    /// Also ends the questions about a restore, and about a job's calls with other metadata.
+    /// Also gives up an open sum, and ends the questions about a restore and about a job's calls
+    /// with other metadata.
     /// `invoice explain` shows each question. `invoice undo` takes the answer to a REVIEW back,
     /// except that --reversed and --stands correct each other.
     ///
@@ -297,12 +298,19 @@ pub enum Invoice {
     ///
     /// If an invoice's row has risen once, requeuing it by its id accepts that amount. A bulk
     /// change refuses such an invoice: use `invoice answer --amount`.
+    ///
+    /// If a PAID or CANCELLED invoice that its application charges has an open sum, requeuing it by
+    /// its id makes that sum due. Without --amount, what the cancellation has given up is due too.
     #[command(override_usage = REQUEUE_USAGE)]
     Requeue {
         #[command(flatten)]
         selection: Selection,
         #[command(flatten)]
         reason: Reason,
+        /// For a PAID or CANCELLED invoice that its application charges: make only this amount
+        /// due, and give up the rest.
+        #[arg(long, value_name = "AMOUNT", requires = "invoice_id", conflicts_with_all = ["file", "filter"])]
+        amount: Option<String>,
     },
 }
 
@@ -563,6 +571,10 @@ pub struct Answer {
     /// The money that went back after the cancellation is given up too.
     #[arg(long, group = "word")]
     pub return_checked: bool,
+    /// Give up the open sum of a PAID or CANCELLED invoice that its application charges. Name it as
+    /// `invoice explain` shows it: 5.00.
+    #[arg(long, value_name = "AMOUNT", group = "word")]
+    pub give_up: Option<String>,
     /// The row's higher amount is owed, as after a late fee. Name its whole open amount: 85.00.
     #[arg(long, value_name = "AMOUNT", group = "word")]
     pub amount: Option<String>,
@@ -588,7 +600,7 @@ pub struct Answer {
         value_name = "AMOUNT",
         requires = "total",
         conflicts_with_all = [
-            "refund_checked", "look_up_checked", "return_checked",
+            "refund_checked", "look_up_checked", "return_checked", "give_up",
             "gift", "overpayment", "new_sums", "repeats_checked", "amount", "still_owed", "move_to",
             "refund", "archived", "same_payment", "stands", "reversed", "news_checked",
         ]

@@ -46,7 +46,8 @@ pub async fn run(
                 .iter()
                 .map(|event| event.cells().join("  "))
                 .collect();
-            printer.paragraphs(&[&summary, &events, &next_lines, &commands])?;
+            let sum = story::sum_lines(&state);
+            printer.paragraphs(&[&summary, &sum, &events, &next_lines, &commands])?;
         }
         Format::Csv => printer.rows("events", events, false, "")?,
         Format::Json | Format::Jsonl | Format::Name => {

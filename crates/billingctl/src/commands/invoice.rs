@@ -52,7 +52,16 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
         Verb::Correct(correct) => undo::correct(context, correct).await,
         Verb::Answer(answer) => undo::answer(context, answer).await,
         Verb::Cancel(cancel) => cancel::run(context, cancel).await,
-        Verb::Requeue { selection, reason } => {
+        Verb::Requeue {
+            selection,
+            reason,
+            amount: Some(amount),
+        } => undo::reopen(context, &selection, &amount, &reason.reason).await,
+        Verb::Requeue {
+            selection,
+            reason,
+            amount: None,
+        } => {
             let Some(invoice_id) = selection.single() else {
                 let action = Action::Requeue(&reason.reason);
                 return bulk::run(context, &selection, action, Duration::ZERO).await;

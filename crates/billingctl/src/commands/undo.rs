@@ -1,5 +1,5 @@
-//! `billingctl invoice undo`, `correct` and `answer`: an operator takes an action back, corrects an
-//! entry, or answers a question of the journal.
+//! `billingctl invoice undo`, `correct`, `answer` and `requeue --amount`: an operator takes an action
+//! back, corrects an entry, or answers a question of the journal.
 
 use billing_client::is_denied;
 use billing_explain::{
@@ -12,8 +12,8 @@ use billing_explain::{
 use billing_proto::v1::{
     AcceptNewRulesAction, AcceptRepeatsAction, AcceptRiseAction, ActRequest, AnswerEntryAction,
     CheckFailedRefundsAction, CheckLateReturnAction, CheckLookUpAction, ConfirmDueAction,
-    DecideVoidRowAction, EntryAnswer, ExplainRefundAction, StateTotalAction, VoidRowAnswer,
-    act_request::Action,
+    DecideVoidRowAction, EntryAnswer, ExplainRefundAction, GiveUpAction, ReopenAction,
+    StateTotalAction, VoidRowAnswer, act_request::Action,
 };
 
 use super::{
@@ -22,7 +22,7 @@ use super::{
     entry::refused,
 };
 use crate::{
-    args::{Answer, Correct, Undo},
+    args::{Answer, Correct, Preview, Selection, Undo},
     failure::{Exit, Problem},
     output::{InvoiceFacts, invoice::with_entry, undoable::UndoableRow},
     text::quoted,
@@ -121,6 +121,36 @@ fn typed_entry<'a>(state: &'a InvoiceFacts, reference: &str) -> Result<&'a Entry
     Ok(entry)
 }
 
+/// Makes this amount due on a paid or cancelled own invoice, and gives up the rest.
+pub async fn reopen(
+    mut context: Context<'_, '_>,
+    selection: &Selection,
+    amount: &str,
+    reason: &str,
+) -> Result<Exit, Problem> {
+    // clap accepts an amount only with an id.
+    let id = selection.invoice_id.as_deref().unwrap_or_default();
+    let state = context.cluster.invoice(id).await?;
+    require_journal(&state, "invoice requeue --amount")?;
+    let minor =
+        minor_units(amount, state.currency_code()).map_err(|mistake| refused(&mistake, &state))?;
+    let proposal = Proposal {
+        state: &state,
+        action: Action::Reopen(ReopenAction::new(id, minor, reason)),
+        printed_id: id,
+        effect: format!(
+            "this makes {} due, and gives up whatever else is unpaid",
+            state.amount_text(minor)
+        ),
+        warning: None,
+    };
+    let preview = Preview {
+        dry_run: selection.dry_run,
+        yes: selection.yes,
+    };
+    proposal.run(&mut context, &preview).await
+}
+
 /// Answers a question that keeps an invoice in REVIEW, or the question about a job's repeats. Also
 /// states the total of a row.
 pub async fn answer(mut context: Context<'_, '_>, answer: Answer) -> Result<Exit, Problem> {
@@ -137,6 +167,10 @@ pub async fn answer(mut context: Context<'_, '_>, answer: Answer) -> Result<Exit
         let minor = minor_units(amount, state.currency_code())
             .map_err(|mistake| refused(&mistake, &state))?;
         Action::ConfirmDue(ConfirmDueAction::new(id, minor))
+    } else if let Some(amount) = &answer.give_up {
+        let minor = minor_units(amount, state.currency_code())
+            .map_err(|mistake| refused(&mistake, &state))?;
+        Action::GiveUp(GiveUpAction::new(id, minor))
     } else if answer.refund_checked {
         Action::CheckFailedRefunds(CheckFailedRefundsAction::new(id))
     } else if answer.look_up_checked {

@@ -2,6 +2,7 @@
 
 use billing_explain::audience::Audience;
 use billing_explain::journal::action_name;
+use billing_explain::own_sum;
 use billing_explain::story::{self, Event};
 pub use billing_explain::story::{events, next_step_lines, summary};
 use jiff::tz::TimeZone;
@@ -23,6 +24,18 @@ impl Row for Event {
     fn json(self) -> Json {
         object! { time: time(&self.first_at), text: self.text, count: self.count }
     }
+}
+
+/// Returns the sum of an own invoice as aligned lines. Empty: the invoice has no such sum.
+pub fn sum_lines(state: &InvoiceFacts) -> Vec<String> {
+    let lines = own_sum::sum_lines(state);
+    let label_width = lines.iter().map(|(label, _)| label.len()).max();
+    let amount_width = lines.iter().map(|(_, amount)| amount.len()).max();
+    let (label_width, amount_width) = label_width.zip(amount_width).unwrap_or_default();
+    lines
+        .iter()
+        .map(|(label, amount)| format!("  {label:label_width$}  {amount:>amount_width$}"))
+        .collect()
 }
 
 /// Says what an operator can undo, and with which command. None: nothing.

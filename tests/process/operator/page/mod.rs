@@ -102,6 +102,7 @@ async fn a_clerk_answers_for_an_application_that_charges_by_itself() -> Result<(
     let client = &cluster.client;
     client.report_charged("local.1.twice", "pi_2").await?;
     add_later_news(cluster).await?;
+    add_changed_invoices(cluster).await?;
     let may_look_up = async || {
         let state = app.charge(cluster, "ended", Fate::Charged).await?;
         Ok(state.wait_ms == 0)
@@ -243,6 +244,24 @@ async fn put_into_review(cluster: &Cluster) -> Result<()> {
     });
     let worker = Worker::start(cluster).await?;
     attempt(&worker, "other-sum", 3_600_000, &[less]).await
+}
+
+/// Adds invoices whose application has stated a fee or another customer after their payment.
+async fn add_changed_invoices(cluster: &Cluster) -> Result<()> {
+    use billing_client::{ChargeOutcome, OwnCharge};
+    for (id, total_minor, customer) in [
+        ("fee-owed", 8_500, "cus-1"),
+        ("fee-waived", 8_500, "cus-1"),
+        ("moved", 8_000, "cus-2"),
+    ] {
+        let first = OwnCharge::new(id, 8_000, "EUR", "cus-1");
+        let changed = OwnCharge::new(id, total_minor, "EUR", customer).version(1);
+        for charge in [first, changed] {
+            let send = |_| async { Ok(ChargeOutcome::charged(&format!("pi_{id}"))) };
+            cluster.client.charge_once(&charge, "app/1", send).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Adds paid invoices with a second id, an unclear reversal, or a return that is not recorded.

@@ -132,6 +132,44 @@ test("a return that billingd could not record is typed in, and its news checked"
   assert.equal(get("unrecorded").collection.reason, "MONEY_RETURNED");
 });
 
+async function sumLines(page) {
+  const rows = await page.locator("#sum tr").allInnerTexts();
+  return rows.map((row) => row.replace(" EUR", "").replace(/\s+/g, " ").trim());
+}
+
+test("a fee on a paid invoice is shown in its sum, and made due", async (t) => {
+  const page = await openInvoice(t, "fee-owed");
+  assert.deepEqual(await sumLines(page), ["Total 85.00", "Payments -80.00", "Open 5.00"]);
+  await checkAccessible(page);
+  await follow(page, "Reopen for 5.00 EUR");
+  await fill(page, { reason: "the late fee is owed" });
+  await checkAccessible(page);
+  await confirm(page);
+  assert.deepEqual([get("fee-owed").status, get("fee-owed").balance.due_minor], ["PENDING", 500]);
+});
+
+test("a fee on a paid invoice is given up, and that is undone", async (t) => {
+  const page = await openInvoice(t, "fee-waived");
+  await follow(page, "Give up 5.00 EUR");
+  await confirm(page);
+  const waived = ["Total 85.00", "Given up -5.00", "Payments -80.00", "Open 0.00"];
+  assert.deepEqual(await sumLines(page), waived);
+  assert.equal(get("fee-waived").collection.reason, null);
+  await follow(page, "Undo the decision to give up 5.00 EUR");
+  await fill(page, { reason: "the wrong invoice" });
+  await confirm(page);
+  assert.equal(get("fee-waived").collection.reason, "INVOICE_CHANGED");
+});
+
+test("a payment stays with its customer after a version with another one", async (t) => {
+  const page = await openInvoice(t, "moved");
+  await sees(page, "customer cus-2 owes 80.00 EUR");
+  await follow(page, "Leave the money where it is");
+  await fill(page, { reason: "the same company under a new id" });
+  await confirm(page);
+  assert.equal(get("moved").collection.reason, null);
+});
+
 test("a retry lets the application charge a failed invoice", async (t) => {
   const page = await openInvoice(t, "failed");
   await choose(page, "Retry now");

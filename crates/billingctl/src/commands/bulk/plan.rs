@@ -199,6 +199,9 @@ fn predict(action: Action<'_>, state: &InvoiceFacts) -> ChangeOutcome {
         (Action::Requeue(_), ..) if state.rise().is_some() => {
             refused("its row asks for more than before, and a bulk change accepts no rise")
         }
+        (Action::Requeue(_), ..) if state.uncollected_minor() > 0 => {
+            refused("its open sum may be billed under another id, so a bulk change makes none due")
+        }
         (Action::MarkPaid(reference), status, ..) if state.has_payment(reference) => {
             if status == Paid || is_settled {
                 ChangeOutcome::Unchanged
