@@ -10,7 +10,17 @@ from typing import Any
 
 import billingd
 from billingd import ChargeReason
-from charging import Charging, at_first, is_listed, lose_reply, network, returning, wait_until_free
+from charging import (
+    Charging,
+    at_first,
+    is_listed,
+    lose_reply,
+    network,
+    raising,
+    returning,
+    wait_until_free,
+)
+from support import billingctl
 
 DECLINED_FOR_GOOD = returning(billingd.Declined("customer_not_found", never=True))
 
@@ -43,9 +53,9 @@ class Versions(Charging):
         self.assertEqual(len(dataclasses.astuple(state)), 7)
 
     def test_a_lower_total_after_the_payment_is_the_sum_to_refund(self) -> None:
-        payment_id = self.charge(version=1).state.payment_id
+        payment_id = self.charge(version=1, customer_id=self.name).state.payment_id
         self.assertEqual(self.client.get_own_invoice(self.name).to_refund_minor, 0)
-        self.assertTrue(self.charge(total_minor=4000, version=2).is_paid)
+        self.assertTrue(self.charge(total_minor=4000, version=2, customer_id=self.name).is_paid)
         invoice = self.client.get_own_invoice(self.name)
         self.assertEqual((invoice.to_refund_minor, invoice.needs_person), (900, True))
         self.assertEqual(pickle.loads(pickle.dumps(invoice)).to_refund_minor, 900)
@@ -138,6 +148,67 @@ class Changes(Charging):
         self.charge(DECLINED_FOR_GOOD, version=0)
         invoice = asyncio.run(change())
         self.assertEqual((invoice.due_minor, invoice.version), (0, 0))
+
+
+class Instalments(Charging):
+    """The steps of "Split into instalments" in docs/clients/invoice-changes.md."""
+
+    def charge(self, send: Any = None, **arguments: Any) -> billingd.ChargeResult:
+        # With one customer, an excess could be meant for another test's invoice.
+        return super().charge(send, customer_id=self.name, **arguments)
+
+    def credit_the_rest(self) -> None:
+        invoice = self.client.get_own_invoice(self.name)
+        self.paid_minor = invoice.paid_minor
+        self.client.record_own_credit_note(
+            self.name, id="rest", amount_minor=invoice.due_minor, currency="EUR"
+        )
+
+    def may_split(self, **arguments: Any) -> bool:
+        result = self.charge(raising(AssertionError("charged")), **arguments)
+        invoice = self.client.get_own_invoice(self.name)
+        is_unchanged = invoice.paid_minor == self.paid_minor and not invoice.needs_person
+        return result.call_again_in is None and is_unchanged
+
+    def test_a_running_debit_must_fail_first(self) -> None:
+        self.charge(returning(billingd.Pending(self.name)))
+        self.credit_the_rest()
+        self.assertFalse(self.may_split())
+        self.client.report_payment(self.name, billingd.Failed(self.name, "no_funds"))
+        self.assertTrue(self.may_split())
+
+    def test_a_debit_that_a_person_keeps_stops_the_split(self) -> None:
+        self.charge(returning(billingd.Pending(self.name)))
+        self.credit_the_rest()
+        self.client.report_payment(self.name, billingd.Charged(self.name))
+        self.assertTrue(is_listed(self.name))
+        billingctl("charge", "resolve", self.name, "--charged", self.name, "--evidence=owed")
+        self.assertFalse(self.may_split())
+
+    def test_a_payment_whose_reply_was_lost_stops_the_split(self) -> None:
+        look_up = {"look_up": returning(billingd.Charged(self.name)), "in_flight": 1}
+        self.charge(self.charges_and_times_out, **look_up)
+        self.credit_the_rest()
+        self.assertFalse(self.may_split(**look_up))
+        self.assertEqual(self.client.get_own_invoice(self.name).to_refund_minor, 4900)
+
+    def test_a_transfer_after_the_note_stops_the_split(self) -> None:
+        self.charge(DECLINED_FOR_GOOD)
+        self.credit_the_rest()
+        self.client.record_own_transfer(self.name, id=self.name, amount_minor=100, currency="EUR")
+        self.assertFalse(self.may_split())
+        self.assertTrue(is_listed(self.name))
+
+    def test_a_later_return_is_due_on_the_old_invoice(self) -> None:
+        self.charge(returning(billingd.Charged(self.name)))
+        first = billingd.Returned(self.name, return_id="back-1", amount_minor=3000)
+        self.client.report_payment(self.name, first)
+        self.credit_the_rest()
+        self.assertTrue(self.may_split())
+        second = billingd.Returned(self.name, return_id="back-2", amount_minor=1900)
+        self.client.report_payment(self.name, second)
+        invoice = self.client.get_own_invoice(self.name)
+        self.assertEqual((invoice.due_minor, invoice.needs_person), (1900, True))
 
 
 unittest.main()
