@@ -141,6 +141,7 @@ fn a_lower_total_asks_for_a_refund_and_a_return_makes_all_of_it_due() {
          2d  sum of inv                          => finished, open 0
          3d  web tells inv P1 returned R1 of 49 dated 71h => needs a person: FAILED; total 40
          3d  ben changes inv retry card-2        => not before 0 ms; 49 due
+         3d  ben asks inv of 40 charging 49 version 2 => L.2.inv of 49 within 60000 ms, token 2
     ",
     );
 }
@@ -396,6 +397,97 @@ fn advice_to_refund_names_a_transfer_before_a_debit() {
          2d  web tells inv P1 succeeded          => needs a person: REVIEW; total 49
              alarm: inv P1: charged a second time
          2d  step of inv                         => Refund 30, T1
+    ",
+    );
+}
+
+#[test]
+fn a_payment_after_a_cancellation_that_may_be_a_repeat_asks_whether_to_keep_it() {
+    check_cancelled(
+        "
+         3d  op requeues inv                          => PENDING
+         3d  ana asks inv of 49 charging 19 version 1 => L.3.inv of 19 within 60000 ms, token 2
+         3d  ana finishes inv/3 pending id P2 token 2 => pending: P2 of L.3.inv; total 49
+         4d  ana changes inv cancel                   => pending: P2 of L.3.inv; 0 due
+         5d  web tells inv P2 succeeded               => needs a person: REVIEW; total 49
+             alarm: inv P2: charged although cancelled
+         5d  step of inv                              => KeepOrRefund 19, P2
+         5d  sum of inv                               => question, open -19, given up 19
+         6d  op resolves inv/3 charged P2             => PAID
+         6d  sum of inv                               => finished, open 0
+    ",
+    );
+}
+
+#[test]
+fn another_customer_hides_no_total_of_a_cancelled_invoice() {
+    check_cancelled(
+        "
+         3d  ana asks inv of 54 to cus-2 version 2 => cancelled; total 54
+         3d  sum of inv                            => invoice_changed, open 5, given up 19
+         4d  op accepts claim of 5 on inv          => PENDING
+         4d  ana asks inv of 54 to cus-2 charging 5 version 2 => needs a person: PENDING; total 54
+    ",
+    );
+}
+
+#[test]
+fn a_second_chargeback_counts_although_the_win_of_the_first_is_reported_after_it() {
+    check_paid(
+        "
+         1d  web tells inv P1 returned R1 of 49 dated 23h => needs a person: FAILED; total 49
+         3d  web tells inv P1 returned R2 of 49 dated 71h => needs a person: FAILED; total 49
+             alarm: inv P1#2: charged under an attempt that was not open
+         4d  web tells inv P1 reversed R1 dated 2d        => needs a person: FAILED; total 49
+         4d  sum of inv                                   => money_returned, open 49
+         4d  web tells inv P1 returned R2 of 49 dated 71h => needs a person: FAILED; total 49
+         4d  sum of inv                                   => money_returned, open 49
+         6d  web tells inv P1 reversed R2 dated 5d        => paid by P1; total 49
+         6d  sum of inv                                   => finished, open 0
+         8d  web tells inv P1 returned R3 of 49 dated 7d  => needs a person: FAILED; total 49
+         8d  sum of inv                                   => money_returned, open 49
+    ",
+    );
+}
+
+#[test]
+fn a_refund_that_may_have_failed_is_asked_about_beside_its_purpose() {
+    check_paid(
+        "
+         1d  web tells inv P1 refunded F1 of 9 => paid by P1; total 49
+         2d  ben asks inv of 44 version 2      => paid by P1; total 44
+         3d  web tells inv P1 reversed F1      => needs a person: REVIEW; total 44
+             alarm: inv P1: charged with another sum than invoiced
+         3d  questions of inv                  => F1 UnclearReversal
+    ",
+    );
+}
+
+#[test]
+fn a_cancellation_can_give_up_more_than_the_total() {
+    check_paid(
+        "
+         1d  ben asks inv of 44 version 2                 => paid by P1; total 44
+         2d  web tells inv P1 refunded F1 of 5 dated 47h  => paid by P1; total 44
+         3d  web tells inv P1 returned R1 of 49 dated 71h => needs a person: FAILED; total 44
+         4d  ben changes inv cancel                       => cancelled; 0 due
+         6d  op records transfer T1 of 44 on inv dated 5d => REVIEW
+             alarm: inv T1: charged although cancelled
+         6d  sum of inv                                   => question, open -44, given up 49
+    ",
+    );
+}
+
+#[test]
+fn the_date_of_a_typed_refund_can_show_that_it_came_before_the_excess() {
+    check_paid(
+        "
+         3min  op records transfer T1 of 49 on inv dated 2min => REVIEW
+               alarm: inv T1: charged a second time
+         4min  op records refund F1 of 49 from P1 on inv      => PAID
+         5min  web tells inv P1 refunded F1 of 49 dated 1min  => needs a person: REVIEW; total 49
+               alarm: inv T1: charged a second time
+         5min  sum of inv                                     => question, open -49, goodwill 49
     ",
     );
 }

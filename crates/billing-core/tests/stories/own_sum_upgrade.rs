@@ -1,6 +1,8 @@
 //! An own invoice of release 7 gets the entries that its flags stood for.
 
-use crate::check::check;
+use billing_core::Config;
+
+use crate::check::{Play, check};
 
 /// Plays a story that begins in release 7, after the card payment P1 has paid version 1 of 49.
 fn check_paid(story: &str) {
@@ -128,6 +130,39 @@ fn a_fee_that_waited_for_a_debit_is_not_charged_after_it() {
          2d  op upgrades to 8                         => done
          3d  web tells inv P1 succeeded               => paid by P1; total 54
          3d  sum of inv                               => invoice_changed, open 5
+    ",
+    );
+}
+
+#[test]
+fn an_accepted_fee_of_a_returned_payment_is_given_up_and_a_person_permits_the_rest() {
+    check_paid(
+        "
+         1d  ben asks inv of 54 version 2       => paid by P1; total 49
+         1d  op resolves inv/1 charged P1       => PAID
+         2d  web tells inv P1 returned R1 of 49 => needs a person: FAILED; total 49
+         2d  ben changes inv retry card-2       => needs a person: PENDING; 49 due
+         3d  op upgrades to 8                   => done
+         3d  ben asks inv of 54 charging 49 version 2 => needs a person: REVIEW; total 54
+         4d  op accepts rules on inv            => FAILED
+         4d  sum of inv                         => failed, open 49, given up 5
+    ",
+    );
+}
+
+#[test]
+fn a_waiting_lower_total_makes_money_of_a_cancelled_invoice_in_memory_too_much() {
+    let mut play = Play::new(Config::default(), 7, false);
+    play.bootstrap();
+    play.tell(
+        "
+         0s  ana changes inv transfer T1 of 30 => not before 0 ms; 0 due
+         0s  ana asks inv of 49 version 1      => other amount: 19 due; total 49
+         2d  ana changes inv cancel            => cancelled; 0 due
+         3d  ben asks inv of 20 version 2      => cancelled; total 49
+         4d  op upgrades to 8                  => done
+             alarm: inv T1: charged although cancelled
+         4d  sum of inv                        => question, open -10
     ",
     );
 }

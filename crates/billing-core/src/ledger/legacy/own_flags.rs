@@ -12,7 +12,7 @@ use crate::ledger::Ledger;
 use crate::ledger::money::account::{Account, Question};
 use crate::ledger::money::book::Returned;
 use crate::ledger::money::status::MoneyChangeCause;
-use crate::ledger::own_charge::{submission_of, waiver};
+use crate::ledger::own_charge::waiver;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 
@@ -73,25 +73,26 @@ impl Ledger {
             let kept = invoice.change().extension.kept_before_return.take();
             let kept = kept.map_or(0, |kept| kept.min(old.sums.whole));
             let whole = invoice.account().sums.whole;
-            let owed = old.balance.owed.max(kept);
+            let mut owed = old.balance.owed.max(kept);
+            // Only a person keeps an excess.
+            if old.book.accepted.is_none() {
+                owed = owed.min(whole);
+            }
             self.add_waiver(invoice, whole.cast_signed() - owed.cast_signed());
         }
-        if invoice.phase == Phase::Paid
-            && invoice.is_version_accepted()
-            && self.count_waiting_total(invoice)
-        {
-            // A person has billed or refunded the difference.
+        let mut permitted = old.balance.due;
+        let open = invoice.open_sum();
+        if invoice.is_version_accepted() && self.count_waiting_total(invoice) {
+            // A person has billed or refunded the difference, so it changes no open sum.
             let new = invoice.account();
             self.explain_refunds(invoice, &new, &new.purposes.most);
-            let sums = invoice.account().sums;
-            self.add_waiver(
-                invoice,
-                sums.uncollected().cast_signed() - sums.excess().cast_signed(),
-            );
+            self.add_waiver(invoice, invoice.open_sum() - open);
+            // After a return, that version has stopped all charges.
+            permitted = 0;
         }
-        if invoice.balance().due > old.balance.due {
+        if invoice.balance().due > permitted {
             let changed = FactKind::RulesChanged {
-                due: old.balance.due,
+                due: permitted,
                 to_refund: old.balance.to_refund,
             };
             self.append_from(Origin::Ledger, invoice, changed);
@@ -117,19 +118,19 @@ impl Ledger {
 
     /// Lets the total of a waiting version count, and returns whether there was one.
     fn count_waiting_total(&mut self, invoice: &mut InvoiceHandle) -> bool {
-        let next = invoice
-            .next_debt()
-            .filter(|next| invoice.has_payer_of(next));
-        let Some((next, recorded)) = next.zip(invoice.submission.as_ref()) else {
+        let Some((submit, recorded)) = invoice.next_total().zip(invoice.submission.clone()) else {
             return false;
         };
-        let submit = submission_of(&invoice.id, next, recorded.priority);
-        let before = recorded.amount;
-        invoice.change().pin_amounts(before);
+        invoice.change().pin_amounts(recorded.amount);
         let amount = submit.amount;
         self.append_from(Origin::Ledger, invoice, FactKind::Debt { amount });
         self.store_submission(invoice, &submit);
-        invoice.end_next_debt();
+        if invoice
+            .next_debt()
+            .is_some_and(|next| next.customer == recorded.customer)
+        {
+            invoice.end_next_debt();
+        }
         true
     }
 
@@ -154,6 +155,10 @@ impl Ledger {
 }
 
 impl Invoice {
+    fn open_sum(&self) -> i64 {
+        self.account().sums.own.map_or(0, |own| own.open)
+    }
+
     /// Whether the invoice has no question, no waiting version, and no fact that the rules of release 7
     /// read in another way.
     fn is_plain(&self) -> bool {

@@ -290,7 +290,7 @@ impl Account {
         let balance = &self.balance;
         let totals = self.book.statements.iter().map(|total| total.amount);
         let highest = totals.max().unwrap_or(0).saturating_sub(balance.credited);
-        self.book.has_one_sum
+        self.sums.is_own_paid
             && self.book.cancellation.is_none()
             && self.questions.len() == self.asked(Question::RefundPurpose).count()
             && highest > self.sums.whole
@@ -319,6 +319,12 @@ impl Account {
     pub fn question_about(&self, entry: &Reference) -> Option<Question> {
         let found = self.questions.iter().find(|(id, _)| id == entry);
         found.map(|(_, question)| *question)
+    }
+
+    /// Whether the entry itself is in question. What a refund was for is no such question.
+    pub fn doubts(&self, entry: &Reference) -> bool {
+        self.question_about(entry)
+            .is_some_and(|question| question != Question::RefundPurpose)
     }
 
     /// Returns the entries with this question.

@@ -261,6 +261,12 @@ impl Ledger {
         let token = keyed.map_or(FencingToken::NONE, |keyed| keyed.token);
         let ends_lease = made_by.is_some() && invoice.is_held_by(keyed);
         self.change_money(invoice, cause, |ledger, invoice| {
+            // A cancellation that may be a late repeat has given nothing up, so a payment of the open
+            // sum would end its question in silence.
+            let amount = payment.amount.map_or(0, AmountMinor::get);
+            if payment.kind == EntryKind::Payment && amount >= account.sums.uncollected() {
+                ledger.give_up_with_cancellation(invoice);
+            }
             let reference = payment.id.clone();
             ledger.append_fact(invoice, FactKind::Entry(Box::new(payment.clone())));
             if let Some(doubt) = doubt {
@@ -551,9 +557,15 @@ impl Ledger {
         } else if let Some(own) = account.sums.own {
             // A note may also explain a refund, or stand for what was given up.
             let unpaid = own.open + own.given_up.max(0) + own.goodwill.cast_signed();
+            let most = unpaid.max(0).unsigned_abs().min(account.sums.whole);
+            let is_due = most == account.balance.due;
             (
-                unpaid.max(0).unsigned_abs().min(account.sums.whole),
-                "is due",
+                most,
+                if is_due {
+                    "is due"
+                } else {
+                    "is unpaid or given up"
+                },
             )
         } else {
             (account.balance.due + account.balance.gap, "is due")

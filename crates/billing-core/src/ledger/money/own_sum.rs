@@ -41,8 +41,8 @@ pub(super) fn sums(book: &Book, returned: &Returned) -> Sums {
     balance.disputed = book.payments().map(|payment| payment.lost).sum();
     balance.due = if is_closed { 0 } else { unpaid };
     // Goodwill and a lower total can together exceed the payments.
-    let held = balance.paid.saturating_sub(balance.refunded);
-    balance.to_refund = at_least_zero(-open).min(held);
+    let refundable = book.payments().map(Line::left).sum();
+    balance.to_refund = at_least_zero(-open).min(refundable);
     balance.gap = gap;
 
     let mut own = lines_of(book, returned, &balance);
@@ -290,8 +290,9 @@ pub(super) fn changes(book: &Book) -> Vec<usize> {
 }
 
 /// Whether money was given up that this payment has brought after all: the payment is dated before
-/// the cancellation or the waiver and was reported after it, or its return was reversed since. Only a
-/// person knows whether the merchant keeps that money.
+/// the cancellation or the waiver and was reported after it, or its return was reversed since, or the
+/// cancellation follows a reopening and may be a late repeat. Only a person knows whether the merchant
+/// keeps that money.
 pub(super) fn was_given_up_in_vain(book: &Book, payment: &Line) -> bool {
     let waivers = book.standing_waivers();
     let kept_at = waivers
@@ -314,10 +315,20 @@ pub(super) fn was_given_up_in_vain(book: &Book, payment: &Line) -> bool {
         is_reported_late || book.lines.iter().any(is_reversed_since)
     };
     let cancellation = book.cancellation.map(|first| (first.position, first.at));
-    payment.left() > 0
-        && waivers
-            .filter(|line| line.waiver.amount > 0)
-            .map(|line| (line.position, line.at))
-            .chain(cancellation)
-            .any(has_missed)
+    let follows_repeat = kept_at.is_none()
+        && cancellation.is_some_and(|(position, _)| {
+            position < payment.position && book.reopened_at.iter().any(|at| *at < position)
+        });
+    let mut given_up = waivers
+        .filter(|line| line.waiver.amount > 0)
+        .map(|line| (line.position, line.at))
+        .chain(cancellation);
+    payment.left() > 0 && (follows_repeat || given_up.any(has_missed))
+}
+
+impl Book {
+    /// Returns what the waivers give up. The sum's line is lower if that much cannot be refunded.
+    pub(crate) fn waived(&self) -> i64 {
+        whole_at(self, NOW) - owed_at(self, NOW)
+    }
 }

@@ -54,7 +54,8 @@ impl Ledger {
     }
 
     /// Keeps an assumed date that is on the same day in every time zone. Most payments get a webhook
-    /// a second after their report, and need no further fact for it.
+    /// a second after their report, and need no further fact for it. A refund always gets its date,
+    /// because that decides which money it has returned.
     fn replace_date(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -67,9 +68,10 @@ impl Ledger {
             return;
         };
         let quarters = range.first.0 / QUARTER_HOUR_MS..=range.last.0 / QUARTER_HOUR_MS;
-        let is_near = line
-            .at()
-            .is_some_and(|at| quarters.contains(&(at.0 / QUARTER_HOUR_MS)));
+        let is_near = !line.is_refund()
+            && line
+                .at()
+                .is_some_and(|at| quarters.contains(&(at.0 / QUARTER_HOUR_MS)));
         if !is_near && invoice.has_assumed_date(&account, line) && invoice.check_room().is_ok() {
             self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
                 let entry = entry.clone();

@@ -60,5 +60,4 @@ mod view;
 mod waivers;
 
 pub(super) use reversals::BackKind;
-pub(super) use versions::submission_of;
 pub(super) use waivers::waiver;

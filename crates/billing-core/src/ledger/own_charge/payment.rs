@@ -220,7 +220,7 @@ impl Ledger {
         entry: Reference,
         doubt: Doubt,
     ) {
-        if invoice.account().question_about(&entry).is_none() {
+        if !invoice.account().doubts(&entry) {
             let doubt = self.stored_doubt(doubt);
             self.change_money(
                 invoice,

@@ -119,7 +119,7 @@ impl Ledger {
     /// reversed. An entry has one question at a time, so call this after another one has ended. The
     /// caller must be inside of [`Ledger::change_money`].
     pub(super) fn doubt_unclear_reversal(&mut self, invoice: &mut InvoiceHandle, id: &Reference) {
-        if invoice.direction_of(id).is_none() && invoice.account().question_about(id).is_none() {
+        if invoice.direction_of(id).is_none() && !invoice.account().doubts(id) {
             let entry = id.clone();
             let doubt = Doubt::UnclearReversal;
             self.append_from(Origin::Ledger, invoice, FactKind::Doubted { entry, doubt });
@@ -233,10 +233,15 @@ impl Ledger {
             at: reversed.map(TimeRange::middle),
         };
         self.reverse(invoice, &account, &report)?;
-        // The win may have been reported as a second success of the payment too.
         let newest = invoice.entry_of(invoice.provider_id_of(payment));
-        if matches!(kind, EntryKind::Dispute { .. }) && newest != *payment && invoice.holds(&newest)
-        {
+        if !matches!(kind, EntryKind::Dispute { .. }) || newest == *payment {
+            return Ok(());
+        }
+        if invoice.is_known_only_by_return(&newest) {
+            // That return has seemed to prove a second success, because this one still counted.
+            self.join_payments(invoice, &newest, payment)?;
+        } else if invoice.holds(&newest) {
+            // The win may have been reported as a second success of the payment too.
             self.question_payment(invoice, newest, Doubt::SucceededAgain);
         }
         Ok(())
@@ -310,6 +315,21 @@ impl InvoiceHandle {
 }
 
 impl Invoice {
+    /// Whether this payment counts, and was recorded only because news of its return has implied it.
+    fn is_known_only_by_return(&self, entry: &Reference) -> bool {
+        let account = self.account();
+        let journal = self.journal();
+        let recorded_at = |line: &Line| journal[line.position].recorded_at;
+        account.book.line(entry).is_some_and(|payment| {
+            let mut returns = account.book.returns_of(entry);
+            payment.counts
+                && payment.moved == 0
+                && self.has_assumed_date(&account, payment)
+                && returns
+                    .any(|back| back.is_dispute() && recorded_at(back) == recorded_at(payment))
+        })
+    }
+
     /// Returns the time of each reversal whose return or refund is not recorded.
     pub(super) fn reversals_without_entry(&self, book: &Book) -> Vec<TimeRange> {
         let all = self.extension.return_dates.iter().flatten();

@@ -59,37 +59,44 @@ impl Ledger {
         let Some(next) = invoice.next_debt().cloned() else {
             return;
         };
-        if Some(&next) != invoice.debt().as_ref() {
-            if !self.correct_to(invoice, &next) {
-                return;
-            }
-            invoice.change().extension.open_amount_at = None;
+        if invoice.has_one_sum() {
+            self.count_total(invoice);
         }
-        invoice.end_next_debt();
+        if Some(&next) == invoice.debt().as_ref() || self.restate(invoice, &next) {
+            invoice.end_next_debt();
+        }
     }
 
-    /// Returns whether the debt could be corrected.
-    fn correct_to(&mut self, invoice: &mut InvoiceHandle, next: &OwnDebt) -> bool {
-        let (Some(recorded), Some(stated)) = (invoice.submission.clone(), invoice.stated()) else {
+    /// Lets the total of the highest version count, unless the journal is full.
+    fn count_total(&mut self, invoice: &mut InvoiceHandle) {
+        let Some((submit, recorded)) = invoice.next_total().zip(invoice.submission.clone()) else {
+            return;
+        };
+        let origin = std::mem::replace(&mut self.context.origin, Origin::Ledger);
+        if self.store_correction(invoice, &recorded, &submit).is_ok() {
+            invoice.change().extension.open_amount_at = None;
+        }
+        self.context.origin = origin;
+    }
+
+    /// Replaces the whole debt of an open invoice, and returns whether its money has allowed that.
+    fn restate(&mut self, invoice: &mut InvoiceHandle, next: &OwnDebt) -> bool {
+        let Some((recorded, stated)) = invoice.debt().zip(invoice.stated()) else {
             return false;
         };
-        // A person has dealt with that version, so it may be billed under another id.
-        if invoice.is_version_accepted() {
+        // If a person has dealt with that version, it may be billed under another id.
+        if !invoice.is_open() || invoice.may_be_charged() || invoice.is_version_accepted() {
             return false;
         }
-        let submit = submission_of(&invoice.id, next, recorded.priority);
-        if invoice.has_one_sum() && invoice.has_payer_of(next) {
-            let origin = std::mem::replace(&mut self.context.origin, Origin::Ledger);
-            let corrected = self.store_correction(invoice, &recorded, &submit);
-            self.context.origin = origin;
-            return corrected.is_ok();
-        }
+        let submit = submission_of(&invoice.id, next, Priority::default());
         let mut correction = StateDebt::new(submit, Owner::Api);
         correction.replaces_revision = stated.revision;
         correction.former_customer = Some(recorded.customer);
-        invoice.is_open()
-            && !invoice.may_be_charged()
-            && self.apply_statement(invoice, &correction).is_ok()
+        let is_restated = self.apply_statement(invoice, &correction).is_ok();
+        if is_restated {
+            invoice.change().extension.open_amount_at = None;
+        }
+        is_restated
     }
 
     /// Returns why a caller with a lower version than `version` gets no permission. A payment or an
@@ -224,11 +231,21 @@ impl Invoice {
         self.unresolved_attempt().is_some() || self.has_pending_payment()
     }
 
-    /// Whether this debt has the recorded customer and currency.
-    pub(crate) fn has_payer_of(&self, debt: &OwnDebt) -> bool {
-        self.submission.as_ref().is_some_and(|recorded| {
-            recorded.customer == debt.customer && recorded.currency == debt.currency
-        })
+    /// Returns the recorded debt with the total of the highest version, if that differs and counts. Under
+    /// another customer, it counts only while the invoice is cancelled, because that version then asks
+    /// nobody.
+    pub(crate) fn next_total(&self) -> Option<SubmitInvoice> {
+        let next = self.next_debt()?;
+        let recorded = self.submission.as_ref()?;
+        let is_cancelled = self.phase == Phase::Cancelled || self.is_cancelled();
+        let counts = next.currency == recorded.currency
+            && (next.customer == recorded.customer || is_cancelled);
+        let debt = OwnDebt {
+            customer: recorded.customer.clone(),
+            ..next.clone()
+        };
+        (counts && next.total != recorded.amount)
+            .then(|| submission_of(&self.id, &debt, recorded.priority))
     }
 
     pub(crate) fn is_version_accepted(&self) -> bool {
@@ -307,7 +324,7 @@ impl InvoiceHandle {
 }
 
 /// Builds the statement of a version.
-pub(crate) fn submission_of(id: &InvoiceId, debt: &OwnDebt, priority: Priority) -> SubmitInvoice {
+fn submission_of(id: &InvoiceId, debt: &OwnDebt, priority: Priority) -> SubmitInvoice {
     SubmitInvoice {
         invoice: id.clone(),
         customer: debt.customer.clone(),

@@ -1,5 +1,7 @@
 //! Builds what clients see of an invoice's own charges. Changes nothing.
 
+use std::collections::BTreeSet;
+
 use billing_leases::Attempt;
 
 use crate::entry::EntryKind;
@@ -143,7 +145,11 @@ impl Invoice {
             let (doubt, _) = account.book.line(entry)?.doubt?;
             Some((entry.clone(), doubt))
         };
-        account.questions.iter().filter_map(with_doubt).collect()
+        let mut views: Vec<_> = account.questions.iter().filter_map(with_doubt).collect();
+        // A refund may also be asked about for its purpose.
+        let mut seen = BTreeSet::new();
+        views.retain(|(entry, _)| seen.insert(entry.clone()));
+        views
     }
 
     fn doubted_views(&self) -> Vec<DoubtedPaymentView> {
