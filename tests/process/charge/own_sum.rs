@@ -94,6 +94,8 @@ async fn a_refunded_debit_that_comes_back_is_listed_and_can_be_collected() -> Re
     refund(&cluster, "refund 49.00 EUR of pay_1", "CANCELLED")?;
     expect_unlisted(&cluster).await?;
 
+    // Within one second, the dates cannot tell that the return has come after the refund.
+    tokio::time::sleep(Duration::from_secs(1)).await;
     let returned = PaymentNews::returned("inv", "pay_1", "ret_1", 4_900);
     tell(&cluster, 0, returned).await?;
     let list = "invoice list --needs-person late_return";
