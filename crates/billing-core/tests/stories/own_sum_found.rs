@@ -99,3 +99,50 @@ fn a_payment_can_be_kept_right_after_its_confirmation() {
     ",
     );
 }
+
+#[test]
+fn keeping_a_payment_takes_back_a_waiver_above_the_total() {
+    check_paid(
+        "
+         1d  ben asks inv of 20 version 2                 => paid by P1; total 20
+         2d  web tells inv P1 refunded F1 of 9 dated 47h  => paid by P1; total 20
+         3d  web tells inv P1 returned R1 of 49 dated 71h => needs a person: FAILED; total 20
+         4d  ana changes inv cancel                       => cancelled; 0 due
+         5d  web tells inv P1 reversed R1 dated 119h      => needs a person: REVIEW; total 20
+             alarm: inv P1: charged although cancelled
+         6d  op resolves inv/1 charged P1                 => REVIEW
+         6d  sum of inv                                   => question, open -20, refund 20
+    ",
+    );
+}
+
+#[test]
+fn an_undated_refund_may_be_older_than_the_report_of_its_payment() {
+    check_permitted(
+        "
+         0s  ana finishes inv/1 pending id P1 token 1     => pending: P1 of L.1.inv; total 49
+         5d  web tells inv P1 succeeded                   => paid by P1; total 49
+         5d  web tells inv P1 refunded F1 of 29           => paid by P1; total 49
+         5d  op records transfer T1 of 49 on inv dated 4d => REVIEW
+             alarm: inv T1: charged a second time
+         5d  step of inv                                  => ExplainRefund 29, F1
+    ",
+    );
+}
+
+#[test]
+fn an_answer_about_a_part_of_a_refund_ends_with_the_entry_that_it_rests_on() {
+    check_paid(
+        "
+         1d  op records transfer T1 of 20 on inv dated 23h => REVIEW
+             alarm: inv T1: charged a second time
+         2d  web tells inv P1 refunded F1 of 30 dated 47h  => paid by P1; total 49
+         3d  ben asks inv of 45 version 2                  => needs a person: REVIEW; total 45
+             alarm: inv T1: charged with another sum than invoiced
+         3d  step of inv                                   => ExplainRefund 10, F1
+         3d  op explains F1 on inv as gift                 => REVIEW
+         4d  op strikes T1 of inv                          => REVIEW
+         4d  step of inv                                   => ExplainRefund 26, F1
+    ",
+    );
+}

@@ -14,6 +14,7 @@ use crate::entry::{EntryKind, VoidReason};
 use crate::ids::WallTime;
 use crate::journal::{Fact, FactKind, Origin};
 use crate::limits::DAY_MS;
+use crate::reply::InvoiceStatus;
 use crate::time_range::TimeRange;
 
 /// Each unclear event can double the possible sums. Above this number, only the extremes are kept.
@@ -50,6 +51,10 @@ pub(super) fn purposes(journal: &[Fact], book: &Book) -> Purposes {
         let most = left_after(returned_most).max().unwrap_or(0);
         // A person who denies `most` is asked about these amounts next.
         let between = left_after(returned_least).filter(|left| *left < most);
+        let line = &Line {
+            explained: refund.answer(),
+            ..line.clone()
+        };
         purposes.add(line, [least, most].into_iter().chain(between).collect());
         // `add` has put the lower amount into the first account.
         if least > most {
@@ -97,6 +102,33 @@ impl<'a> Refund<'a> {
             made,
             shown,
         }
+    }
+
+    /// Returns what the refund has returned by a person's answer, unless that is outdated.
+    ///
+    /// A person only says yes or no, and the ledger stores the amount that follows from its facts. So an
+    /// amount for a part of the refund ends when an entry is taken back or the debt falls.
+    fn answer(&self) -> Option<u64> {
+        let returned = self.line.explained?;
+        let is_answer = |fact: &Fact| {
+            fact.origin == Origin::Operator
+                && matches!(&fact.kind, FactKind::RefundExplained { refund, .. } if refund == self.line.id())
+        };
+        let is_outdated = |position: usize| {
+            let takes_back = |fact: &Fact| {
+                matches!(
+                    fact.kind,
+                    FactKind::Struck { .. } | FactKind::Retracted { .. } | FactKind::Undone { .. }
+                )
+            };
+            let owed = owed_at(self.book, position);
+            let is_lower = |later: usize| later > position && owed_at(self.book, later) < owed;
+            self.journal[position..].iter().any(takes_back)
+                || changes(self.book).into_iter().any(is_lower)
+        };
+        let is_part = (1..self.line.amount).contains(&returned);
+        let answered_at = self.journal.iter().rposition(is_answer);
+        (!is_part || !answered_at.is_some_and(is_outdated)).then_some(returned)
     }
 
     /// Returns each sum by which the money may have exceeded the debt, before all refunds.
@@ -246,7 +278,7 @@ impl<'a> Refund<'a> {
 }
 
 /// Returns when the money of an entry can have moved. Without a date, that is any time before its
-/// report, but after its payment or after the retry that has permitted it.
+/// report, but after its payment or its attempt can have begun.
 fn moved_in(journal: &[Fact], book: &Book, line: &Line) -> TimeRange {
     let recorded_at = journal[line.position].recorded_at.unwrap_or_default();
     let at = line.at().unwrap_or(recorded_at);
@@ -258,14 +290,30 @@ fn moved_in(journal: &[Fact], book: &Book, line: &Line) -> TimeRange {
     let first = if !book.has_assumed_date(journal, line) {
         WallTime(at.0.saturating_sub(margin_ms))
     } else if let Some(payment) = line.kind().payment().and_then(|id| book.line(id)) {
-        moved_in(journal, book, payment).last
+        moved_in(journal, book, payment).first
+    } else if line.posting.own {
+        last_time_at_rest(journal, book, line.position)
     } else {
-        let is_retry = |fact: &&Fact| fact.kind == FactKind::Requeued && line.posting.own;
-        let retry = journal[..line.position].iter().rfind(is_retry);
-        retry.and_then(Fact::recorded_at).unwrap_or_default()
+        WallTime::default()
     };
     TimeRange {
         first: first.min(last),
         last,
     }
+}
+
+/// Returns the time of the newest fact before `position` at which no attempt can have run.
+fn last_time_at_rest(journal: &[Fact], book: &Book, position: usize) -> WallTime {
+    let stated_at = book.statements.first().map(|first| first.position);
+    let is_at_rest = |at: &usize| !may_be_charging(journal[*at].status) || Some(*at) == stated_at;
+    (0..position)
+        .rev()
+        .filter(is_at_rest)
+        .find_map(|at| journal[at].recorded_at)
+        .unwrap_or_default()
+}
+
+fn may_be_charging(status: InvoiceStatus) -> bool {
+    use InvoiceStatus::{Charging, InDoubt, Review, Waiting};
+    matches!(status, Charging | InDoubt | Waiting | Review)
 }

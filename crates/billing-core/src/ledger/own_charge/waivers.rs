@@ -134,7 +134,10 @@ impl Ledger {
                              keeps the money that is too much";
                 return Err(invalid("confirmed", bound));
             }
-            self.waive(invoice, account, -kept.cast_signed(), Some(id));
+            // The part of the waivers that the sum does not show would take the place of what is kept.
+            let shown = account.sums.own.map_or(0, |own| own.given_up);
+            let hidden = (account.book.waived() - shown).max(0);
+            self.waive(invoice, account, -kept.cast_signed() - hidden, Some(id));
             return Ok(());
         }
         if may_be_repeat {
