@@ -87,7 +87,7 @@ SIM_BUILD := $(CARGO) build --quiet --locked --profile $(SIM_PROFILE) $(SIM_PACK
 RUN_OPTIMIZED_TESTS = $(CARGO) $(TEST_RUNNER) --locked --no-fail-fast $(if $(NEXTEST),--cargo-profile,--profile) sim $(SIM_PACKAGE) -p billing-core
 
 .PHONY: help help-all example test test-stripe cluster dev build check test-all sim debug debug-product quick fix demo pictures clean test-rest test-money test-packages \
-	test-programs test-stalls test-journal test-switches test-release test-stripe-types test-upgrade test-faults \
+	test-programs test-stalls test-journal test-own-stories test-switches test-release test-stripe-types test-upgrade test-faults \
 	test-install sim-one sim-twice sim-events sim-canary sim-binary model bench bench-cost bench-pace bench-peers bench-crowd \
 	bench-failover bench-join bench-python bench-binary peers profiled deb dist wheel npm jar client-versions image image-files release-check \
 	checksums test-clients test-recipes test-typescript test-runtimes test-java test-java-21 test-kotlin
@@ -274,6 +274,9 @@ test-stalls: debug ## the tests, while one random thread after another stops for
 
 test-journal: ## 100,000 random stories of money against an oracle: in order, late, repeated, and with a mistake
 	JOURNAL_STORIES=100000 $(CARGO) test --locked --profile sim $(SIM_PACKAGE) -p billing-core --test journal -- --nocapture
+
+test-own-stories: ## 20,000 random stories of own invoices against independent books; OWN_FIRST_SEED=N draws others
+	OWN_STORIES=20000 $(CARGO) test --locked --profile sim $(SIM_PACKAGE) -p billing-explain --test own_stories -- --nocapture
 
 test-switches: ## the ledger's invariants and a node's self-check notice a safety rule that is switched off
 	$(RUN_TESTS) --features billing-sim/sabotage --test sabotage

@@ -1,0 +1,276 @@
+//! The shop's books of one invoice, which are the truth for the judge and the clerk. Nothing here
+//! comes from billingd.
+
+use crate::story::Purpose;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Kind {
+    Payment,
+    Transfer,
+    CreditNote,
+    ShareReceived,
+    ShareGiven,
+    Return,
+    Refund,
+}
+
+/// Which entries a sum counts.
+#[derive(Clone, Copy, PartialEq)]
+pub enum View {
+    /// What has happened.
+    Real,
+    /// What billingd was told, rightly or not.
+    Reported,
+}
+
+#[derive(Clone, Debug)]
+pub struct Entry {
+    pub id: String,
+    pub kind: Kind,
+    pub amount: i64,
+    /// The payment or transfer from which it takes money.
+    pub source: Option<String>,
+    /// False for a slip, and after a reversal.
+    pub is_real: bool,
+    is_reported: bool,
+    /// billingd was told of its reversal, strike or undo.
+    is_withdrawn: bool,
+    /// For a refund: the overpayment that the shop has meant to return. Negative: money was missing.
+    pub overpayment: i64,
+    /// For a refund: the fees since then that the shop has not taken back.
+    later_fees: i64,
+    /// For a refund: a clerk has told billingd that it was a gift, and the shop stands by that.
+    is_declared_gift: bool,
+}
+
+impl Entry {
+    fn counts(&self, view: View) -> bool {
+        match view {
+            View::Real => self.is_real,
+            View::Reported => self.is_reported && !self.is_withdrawn,
+        }
+    }
+
+    /// Returns the part of a refund that has returned no overpayment.
+    pub fn goodwill(&self) -> i64 {
+        self.amount - self.overpayment.clamp(0, self.amount)
+    }
+}
+
+/// An application's cancellation after a reopening, which gives nothing up until a person confirms it.
+#[derive(Clone, Copy, PartialEq)]
+pub enum LateCancellation {
+    Meant,
+    /// A queue has delivered an earlier one again.
+    Repeat,
+}
+
+#[derive(Default)]
+pub struct Books {
+    pub total: i64,
+    pub is_cancelled: bool,
+    /// A person has made the invoice due after it was paid or cancelled.
+    pub was_reopened: bool,
+    pub late_cancellation: Option<LateCancellation>,
+    entries: Vec<Entry>,
+    /// By cancellations and waivers.
+    pub given_up: i64,
+}
+
+impl Books {
+    pub fn new(total: i64) -> Self {
+        Self {
+            total,
+            ..Self::default()
+        }
+    }
+
+    /// Adds a real entry of which billingd knows nothing yet.
+    pub fn add(&mut self, id: &str, kind: Kind, amount: i64, source: Option<&str>) -> &mut Entry {
+        let overpayment = self.held(View::Real) - self.owed(View::Real);
+        self.entries.push(Entry {
+            id: id.to_owned(),
+            kind,
+            amount,
+            source: source.map(str::to_owned),
+            is_real: true,
+            is_reported: false,
+            is_withdrawn: false,
+            overpayment,
+            later_fees: 0,
+            is_declared_gift: false,
+        });
+        self.entries.last_mut().expect("the new entry")
+    }
+
+    pub fn entry(&self, id: &str) -> Option<&Entry> {
+        self.entries.iter().find(|entry| entry.id == id)
+    }
+
+    fn change(&mut self, id: &str, change: impl FnOnce(&mut Entry)) {
+        if let Some(entry) = self.entries.iter_mut().find(|entry| entry.id == id) {
+            change(entry);
+        }
+    }
+
+    pub fn note_reported(&mut self, id: &str) {
+        // A payment of the whole rest would end the question about a cancellation, so that counts now.
+        let is_whole_rest = |entry: &Entry| {
+            entry.kind == Kind::Payment
+                && !entry.is_reported
+                && entry.amount >= self.open(View::Reported)
+        };
+        if self.late_cancellation == Some(LateCancellation::Meant)
+            && self.entry(id).is_some_and(is_whole_rest)
+        {
+            self.give_up_rest();
+        }
+        self.change(id, |entry| entry.is_reported = true);
+    }
+
+    /// Notes a refund's news without a date. If it is for just the sum that the shop has to refund by
+    /// then, the shop books it as that refund.
+    pub fn note_undated_refund(&mut self, id: &str) {
+        let excess = -self.open(View::Reported);
+        self.change(id, |refund| {
+            if !refund.is_reported && refund.amount == excess {
+                refund.overpayment = excess;
+            }
+        });
+    }
+
+    pub fn note_withdrawn(&mut self, id: &str) {
+        self.change(id, |entry| entry.is_withdrawn = true);
+    }
+
+    pub fn note_declared_gift(&mut self, id: &str) {
+        self.change(id, |entry| entry.is_declared_gift = true);
+    }
+
+    pub fn reverse(&mut self, id: &str) {
+        self.change(id, |entry| entry.is_real = false);
+    }
+
+    /// Returns the real entries of a kind, the oldest first.
+    pub fn real(&self, kind: Kind) -> impl DoubleEndedIterator<Item = &Entry> {
+        let entries = self.entries.iter();
+        entries.filter(move |entry| entry.kind == kind && entry.is_real)
+    }
+
+    /// Whether billingd was told of all that is real, and of nothing else.
+    pub fn is_reported(&self) -> bool {
+        let mut entries = self.entries.iter();
+        entries.all(|entry| entry.counts(View::Real) == entry.counts(View::Reported))
+    }
+
+    /// Whether there has ever been a return or a refund.
+    pub fn has_money_back(&self) -> bool {
+        let mut entries = self.entries.iter();
+        entries.any(|entry| matches!(entry.kind, Kind::Return | Kind::Refund))
+    }
+
+    pub fn has_unreported_refund(&self) -> bool {
+        self.real(Kind::Refund).any(|refund| !refund.is_reported)
+    }
+
+    /// Returns how much of this payment or transfer has gone back or on, by entries of this kind.
+    pub fn taken(&self, id: &str, kind: Kind) -> i64 {
+        self.real(kind)
+            .filter(|entry| entry.source.as_deref() == Some(id))
+            .map(|entry| entry.amount)
+            .sum()
+    }
+
+    /// Returns how much of this payment or transfer the shop still has.
+    pub fn left(&self, id: &str) -> i64 {
+        let receipt = self.entry(id).filter(|entry| entry.is_real);
+        receipt.map_or(0, |receipt| self.left_in(View::Real, receipt))
+    }
+
+    fn left_in(&self, view: View, receipt: &Entry) -> i64 {
+        let entries = self.entries.iter();
+        let gone: i64 = entries
+            .filter(|entry| entry.counts(view) && entry.source.as_ref() == Some(&receipt.id))
+            .map(|entry| entry.amount)
+            .sum();
+        receipt.amount - gone
+    }
+
+    fn counted(&self, view: View, kind: Kind) -> impl Iterator<Item = &Entry> {
+        let entries = self.entries.iter();
+        entries.filter(move |entry| entry.kind == kind && entry.counts(view))
+    }
+
+    pub fn sum(&self, view: View, kind: Kind) -> i64 {
+        self.counted(view, kind).map(|entry| entry.amount).sum()
+    }
+
+    /// Returns the total less the credit notes.
+    pub fn billed(&self, view: View) -> i64 {
+        (self.total - self.sum(view, Kind::CreditNote)).max(0)
+    }
+
+    pub fn goodwill(&self, view: View) -> i64 {
+        self.counted(view, Kind::Refund).map(Entry::goodwill).sum()
+    }
+
+    /// It is negative if the shop has given more away than it has billed.
+    pub fn owed(&self, view: View) -> i64 {
+        self.billed(view) - self.given_up - self.goodwill(view)
+    }
+
+    pub fn held(&self, view: View) -> i64 {
+        let sum = |kind| self.sum(view, kind);
+        let came = sum(Kind::Payment) + sum(Kind::Transfer) + sum(Kind::ShareReceived);
+        came - sum(Kind::ShareGiven) - sum(Kind::Return) - sum(Kind::Refund)
+    }
+
+    /// Returns what the customer must still pay. Negative: the shop must refund that much, which is
+    /// never more than is left of the payments and transfers.
+    pub fn open(&self, view: View) -> i64 {
+        let receipts = [Kind::Payment, Kind::Transfer, Kind::ShareReceived].into_iter();
+        let refundable: i64 = receipts
+            .flat_map(|kind| self.counted(view, kind))
+            .map(|receipt| self.left_in(view, receipt).max(0))
+            .sum();
+        (self.owed(view) - self.held(view)).max(-refundable)
+    }
+
+    /// Gives up what is open as far as the shop knows.
+    pub fn give_up_rest(&mut self) {
+        self.given_up += self.open(View::Reported).max(0);
+        self.late_cancellation = None;
+    }
+
+    /// Notes that the shop bills this much more.
+    pub fn note_rise(&mut self, rise: i64) {
+        for entry in &mut self.entries {
+            entry.later_fees += rise;
+        }
+    }
+
+    /// Notes that the shop bills this much less. The fall first takes the place of what was given up,
+    /// and then takes later fees back. The rest is the reason of a goodwill refund if the shop has meant
+    /// that, or if both amounts are the same.
+    pub fn note_fall(&mut self, amount: i64, purpose: Purpose) {
+        let fall = (amount - self.given_up).max(0);
+        self.given_up -= amount - fall;
+        let rest = |entry: &Entry| (fall - entry.later_fees).max(0);
+        let is_gift = |entry: &Entry| {
+            entry.kind == Kind::Refund
+                && entry.is_real
+                && !entry.is_declared_gift
+                && entry.goodwill() > 0
+        };
+        let has_its_amount = |entry: &Entry| is_gift(entry) && rest(entry) == entry.amount;
+        let same = self.entries.iter().position(has_its_amount);
+        let newest = self.entries.iter().rposition(is_gift);
+        if let Some(position) = same.or(newest.filter(|_| purpose == Purpose::ExplainsRefund)) {
+            let refund = &mut self.entries[position];
+            refund.overpayment += rest(refund);
+        }
+        for entry in &mut self.entries {
+            entry.later_fees = (entry.later_fees - fall).max(0);
+        }
+    }
+}
