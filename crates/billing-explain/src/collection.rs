@@ -198,7 +198,7 @@ fn words(reason: PersonReason) -> Words {
         },
         PersonReason::LateReturn => Words {
             label: "Returned after cancellation",
-            sentence: "A payment has gone back after the invoice was cancelled. \
+            sentence: "A payment of the cancelled invoice has gone back. \
                        billingd does not collect that money by itself.",
             for_clerk: "Find out whether the customer still owes that money. Then open each \
                         invoice, and follow its advice.",

@@ -224,7 +224,7 @@ pub fn refund_reason(state: &InvoiceFacts) -> Option<String> {
 pub fn rule_change_clause(currency: &str, change: &RuleChangeFacts) -> String {
     let sum = |minor: u64| money(minor.into(), currency);
     let sums = |due, to_refund| match (due, to_refund) {
-        (0, 0) => "nothing open or to refund".to_owned(),
+        (0, 0) => "nothing to charge or to refund".to_owned(),
         (due, 0) => format!("{} open", sum(due)),
         (0, to_refund) => format!("{} to refund", sum(to_refund)),
         (due, to_refund) => format!("{} open and {} to refund", sum(due), sum(to_refund)),

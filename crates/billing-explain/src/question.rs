@@ -229,9 +229,7 @@ fn open_sum_clause(state: &InvoiceFacts) -> String {
     // The ledger does not say whether a person has reopened the invoice.
     let mut actions = state.undoable().iter();
     let may_be_repeat = actions.any(|action| action.kind == ActionKind::Cancellation)
-        && state
-            .own_sum()
-            .is_some_and(|sum| sum.given_up_minor == 0 && sum.returned_minor == 0);
+        && state.own_sum().is_some_and(|sum| sum.given_up_minor == 0);
     if may_be_repeat {
         format!(
             "{clause} (if a person has reopened the invoice, its cancellation may be a late repeat)"

@@ -27,7 +27,16 @@ impl InvoiceFacts {
 
     /// Whether an answer may still change what is owed or held.
     pub(crate) fn are_sums_in_question(&self) -> bool {
-        self.sums_question().is_some() || !self.unrecorded_news().is_empty()
+        self.sums_question().is_some()
+            || !self.unrecorded_news().is_empty()
+            || self.has_unclear_payment()
+    }
+
+    /// Whether a payment counts as running, although its newest news may be its success.
+    fn has_unclear_payment(&self) -> bool {
+        self.pending_payments()
+            .iter()
+            .any(|payment| payment.unclear)
     }
 
     /// Formats [`InvoiceFacts::to_collect`] for a table. Empty: nothing is open.
@@ -46,6 +55,9 @@ impl InvoiceFacts {
         }
         if let Some(news) = self.unrecorded_news().first() {
             return Some(format!("{}.", unrecorded_clause(self, news)));
+        }
+        if self.has_unclear_payment() {
+            return Some("it is unclear whether a payment has succeeded.".to_owned());
         }
         Some(match self.sums_question()? {
             SumsQuestion::Finding => {

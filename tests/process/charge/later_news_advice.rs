@@ -229,9 +229,11 @@ async fn a_typed_refund_and_its_news_count_once() -> Result<()> {
         billingctl(&cluster, &transfer, 0, &["REVIEW", "TEXT is the"]).await?;
         // The operator has refunded at the provider, although the advice names the transfer.
         let payment = format!("pi_{id}");
+        let now = jiff::Timestamp::now().to_string();
         let values = [
             ("PAYMENT_ID", &*payment),
             ("AMOUNT", "20.00"),
+            ("TIME", &now),
             ("TEXT", typed),
         ];
         follow_with(&cluster, id, "do not refund it again", &values)?;

@@ -55,7 +55,7 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
             )
         }
         Action::RecordRefunds { .. } => {
-            "record it with its id at the provider or the bank, and do not refund it again".to_owned()
+            "record it with its id and date at the provider or the bank, and do not refund it again".to_owned()
         }
         Action::RecordMoneyBackOnOther { is_refund, .. } => {
             let kind = if *is_refund { "refund" } else { "return" };

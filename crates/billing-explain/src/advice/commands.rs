@@ -132,8 +132,10 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
             replaces,
         } => record_money_back(invoice, payment, *is_refund, replaces.as_deref()),
         Action::RecordRefunds { invoice } => format!(
-            "record it, and do not refund it again: {}",
-            record_refund(invoice, "PAYMENT_ID", "AMOUNT")
+            "record it, and do not refund it again: {} --payment PAYMENT_ID --amount AMOUNT \
+             --date TIME --reference TEXT; TIME and TEXT are the provider's or the bank's date and \
+             id of that refund",
+            command("invoice refunded", invoice)
         ),
         Action::RecordMoneyBackOnOther { entry, is_refund } => format!(
             "first record it there: billingctl invoice {} OTHER_INVOICE --payment PAYMENT_ID \
