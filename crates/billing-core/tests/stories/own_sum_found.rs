@@ -146,3 +146,44 @@ fn an_answer_about_a_part_of_a_refund_ends_with_the_entry_that_it_rests_on() {
     ",
     );
 }
+
+#[test]
+fn a_second_return_counts_although_a_repeated_success_has_taken_it() {
+    check_paid(
+        "
+         1d  web tells inv P1 returned R1 of 49 => needs a person: FAILED; total 49
+         2d  web tells inv P1 succeeded of 49   => needs a person: REVIEW; total 49
+             alarm: inv P1#2: charged under an attempt that was not open
+         3d  web tells inv P1 returned R2 of 49 => needs a person: FAILED; total 49
+         4d  clerk judges R1 on inv is reversed => FAILED
+         4d  sum of inv                         => money_returned, open 49
+    ",
+    );
+}
+
+#[test]
+fn only_money_that_was_given_up_is_offered_to_keep() {
+    check_paid(
+        "
+         1d  web tells inv P1 refunded F1 of 20 dated 23h => paid by P1; total 49
+         2d  web tells inv P1 returned R1 of 4 dated 47h  => needs a person: FAILED; total 49
+         3d  ana changes inv cancel                       => cancelled; 0 due
+         4d  op records transfer T1 of 9 on inv dated 95h => REVIEW
+             alarm: inv T1: charged although cancelled
+         4d  step of inv                                  => Refund 9, T1
+    ",
+    );
+}
+
+#[test]
+fn another_customer_asks_while_a_key_could_be_continued() {
+    check(
+        "
+        from release 8
+         0s  ana asks inv of 49 version 1 keys 7d          => L.1.inv of 49 within 60000 ms, token 1
+         0s  ana finishes inv/1 unknown ended token 1      => not before 1000 ms; total 49
+         1h  ben asks inv of 49 to cus-2 version 2 keys 7d => unknown: L.1.inv of ana, look up in 600840000 ms; total 49
+         1h  case of inv                                   => invoice_changed
+    ",
+    );
+}

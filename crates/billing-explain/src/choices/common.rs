@@ -137,6 +137,25 @@ pub(super) fn join_if_same<'a>(
     Some(Choice::new(when, join))
 }
 
+/// Returns the choice that joins an entry such as `pay_7#2` to the payment that it records again, so
+/// that its returns and refunds count for that one. None: it is no such entry.
+pub(super) fn join_if_repeat(state: &InvoiceFacts, entry: &EntryFacts) -> Option<Choice> {
+    let first = state.entry(first_entry_of(state, entry)?)?;
+    if first.is_void() {
+        return None;
+    }
+    let when = Condition::SamePayment {
+        entry: receipt(state, entry),
+        others: vec![receipt(state, first)],
+    };
+    let join = Action::JoinPayments {
+        invoice: id(state),
+        entry: entry.id.to_string(),
+        same_as: Some(first.id.to_string()),
+    };
+    Some(Choice::new(when, join))
+}
+
 pub(super) fn strike_if_no_money(state: &InvoiceFacts, entry: &EntryFacts) -> Choice {
     let mut others = known_payments(state);
     let cannot_join = first_entry_of(state, entry).is_some() || entry.split_from.is_some();

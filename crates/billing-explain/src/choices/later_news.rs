@@ -4,7 +4,9 @@
 use billing_proto::v1::{self, ActionKind, EntryKind, VoidReason};
 use billing_types::limits::ENTRIES_MAX;
 
-use super::common::{id, join_if_same, known_payments, receipt, strike_if_no_money};
+use super::common::{
+    id, join_if_repeat, join_if_same, known_payments, receipt, strike_if_no_money,
+};
 use super::vocabulary::{Action, Choice, Condition, Standing, Warning};
 use crate::facts::{EntryFacts, InvoiceFacts, StepFacts};
 
@@ -51,6 +53,7 @@ pub(super) fn of_struck_payment(state: &InvoiceFacts, step: &StepFacts) -> Vec<C
     let back = state.entry(step.entry_id());
     if let Some(payment) = back.and_then(|back| state.entry(back.payment.as_ref()?.as_str())) {
         choices.extend(join_if_same(state, payment, state.entries.iter()));
+        choices.extend(join_if_repeat(state, payment));
         let strike = state.undoable().iter().rfind(|action| {
             action.kind == ActionKind::Strike && action.entry.as_ref() == Some(&payment.id)
         });

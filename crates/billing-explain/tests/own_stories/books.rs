@@ -263,7 +263,11 @@ impl Books {
                 && entry.goodwill() > 0
         };
         let has_its_amount = |entry: &Entry| is_gift(entry) && rest(entry) == entry.amount;
-        let same = self.entries.iter().position(has_its_amount);
+        // Of equal refunds, the oldest.
+        let same = (0..self.entries.len())
+            .rev()
+            .filter(|position| has_its_amount(&self.entries[*position]))
+            .max_by_key(|position| self.entries[*position].goodwill());
         let newest = self.entries.iter().rposition(is_gift);
         if let Some(position) = same.or(newest.filter(|_| purpose == Purpose::ExplainsRefund)) {
             let refund = &mut self.entries[position];

@@ -31,6 +31,8 @@ use story::Story;
 use world::World;
 
 const STORIES: u64 = 300;
+/// These have found faults that few stories reach.
+const KEPT_SEEDS: [u64; 7] = [10_267, 12_262, 13_463, 13_730, 24_947, 35_768, 36_284];
 const THREADS_MAX: usize = 4;
 /// For each demand.
 const SHRUNK_MAX: usize = 12;
@@ -82,6 +84,17 @@ fn the_money_is_right_or_listed_and_the_advice_empties_the_list() {
     }
     assert!(failures.is_empty(), "seeds that fail: {failures:?}");
     println!("every demand holds for the seeds {seeds:?}");
+}
+
+#[test]
+fn the_stories_that_have_found_rare_faults_hold() {
+    for seed in KEPT_SEEDS {
+        assert_eq!(
+            play(seed).broken,
+            None,
+            "OWN_FIRST_SEED={seed} OWN_STORIES=1"
+        );
+    }
 }
 
 #[test]

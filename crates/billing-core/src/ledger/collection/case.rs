@@ -56,7 +56,11 @@ impl Ledger {
             Phase::Ready if invoice.has_own_charges() => Some(self.own_case(invoice, wall)),
             Phase::Ready => Some(self.open_case(invoice, workers, wall)),
         };
-        if case == Some(Collection::Running) && invoice.awaits_payment_for_version() {
+        let needs_nobody = matches!(
+            case,
+            Some(Collection::Running | Collection::AwaitsApplication)
+        );
+        if needs_nobody && invoice.awaits_payment_for_version() {
             return Some(Collection::NeedsPerson(PersonReason::InvoiceChanged));
         }
         case

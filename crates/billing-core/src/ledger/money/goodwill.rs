@@ -51,11 +51,16 @@ pub(super) fn purposes(journal: &[Fact], book: &Book) -> Purposes {
         let most = left_after(returned_most).max().unwrap_or(0);
         // A person who denies `most` is asked about these amounts next.
         let between = left_after(returned_least).filter(|left| *left < most);
+        // An outdated answer is only one more possible amount.
+        let possible = [least, most]
+            .into_iter()
+            .chain(between)
+            .chain(line.explained);
         let line = &Line {
             explained: refund.answer(),
             ..line.clone()
         };
-        purposes.add(line, [least, most].into_iter().chain(between).collect());
+        purposes.add(line, possible.collect());
         // `add` has put the lower amount into the first account.
         if least > most {
             purposes.swap_newest_bounds();

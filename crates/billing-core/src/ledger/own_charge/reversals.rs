@@ -233,14 +233,19 @@ impl Ledger {
             at: reversed.map(TimeRange::middle),
         };
         self.reverse(invoice, &account, &report)?;
-        let newest = invoice.entry_of(invoice.provider_id_of(payment));
-        if !matches!(kind, EntryKind::Dispute { .. }) || newest == *payment {
+        if !matches!(kind, EntryKind::Dispute { .. }) {
             return Ok(());
         }
-        if invoice.is_known_only_by_return(&newest) {
-            // That return has seemed to prove a second success, because this one still counted.
-            self.join_payments(invoice, &newest, payment)?;
-        } else if invoice.holds(&newest) {
+        let provider_id = invoice.provider_id_of(payment).clone();
+        let repeats: Vec<Reference> = invoice.entries_of(&provider_id).collect();
+        for repeat in repeats.iter().filter(|repeat| *repeat != payment) {
+            // Its return has seemed to be of a second success, because this one still counted.
+            if invoice.is_only_implied(repeat) || invoice.is_lost_unconfirmed(repeat) {
+                self.join_payments(invoice, repeat, payment)?;
+            }
+        }
+        let newest = invoice.entry_of(&provider_id);
+        if newest != *payment && invoice.holds(&newest) {
             // The win may have been reported as a second success of the payment too.
             self.question_payment(invoice, newest, Doubt::SucceededAgain);
         }
@@ -315,8 +320,8 @@ impl InvoiceHandle {
 }
 
 impl Invoice {
-    /// Whether this payment counts, and was recorded only because news of its return has implied it.
-    fn is_known_only_by_return(&self, entry: &Reference) -> bool {
+    /// Whether this payment counts, and is known only from news of its return or its refund.
+    pub(super) fn is_only_implied(&self, entry: &Reference) -> bool {
         let account = self.account();
         let journal = self.journal();
         let recorded_at = |line: &Line| journal[line.position].recorded_at;
@@ -325,8 +330,15 @@ impl Invoice {
             payment.counts
                 && payment.moved == 0
                 && self.has_assumed_date(&account, payment)
-                && returns
-                    .any(|back| back.is_dispute() && recorded_at(back) == recorded_at(payment))
+                && returns.any(|back| recorded_at(back) == recorded_at(payment))
+        })
+    }
+
+    /// Whether a bank has taken all of this repeated success while it was in question.
+    fn is_lost_unconfirmed(&self, entry: &Reference) -> bool {
+        self.account().book.line(entry).is_some_and(|payment| {
+            let is_doubted = matches!(payment.doubt, Some((Doubt::SucceededAgain, _)));
+            is_doubted && payment.counts && payment.moved == 0 && payment.is_all_lost()
         })
     }
 

@@ -9,6 +9,7 @@ use crate::ledger::Ledger;
 use crate::ledger::money::account::{Account, Question};
 use crate::ledger::money::book::{Book, Line};
 use crate::ledger::record::state::Invoice;
+use crate::own_sum::OwnSum;
 use crate::rule;
 
 /// Whether a row's remainder is enough to know its debt. It is not once money has gone back or was
@@ -130,7 +131,9 @@ impl Account {
     /// Whether transfers have paid a cancelled invoice. Only the merchant knows whether they go back.
     /// A payment at the provider keeps its sum to refund, by which applications refund it.
     pub(crate) fn is_cancelled_debt_paid(&self) -> bool {
+        let was_given_up = |own: OwnSum| -own.open <= own.given_up;
         self.fits_cancelled_debt()
+            && self.sums.own.is_none_or(was_given_up)
             && self
                 .payments_after_cancellation()
                 .all(Line::is_typed_transfer)
