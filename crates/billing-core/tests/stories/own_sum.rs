@@ -491,3 +491,16 @@ fn the_date_of_a_typed_refund_can_show_that_it_came_before_the_excess() {
     ",
     );
 }
+
+#[test]
+fn the_application_gets_no_sum_to_refund_from_an_amount_that_nobody_has_reported() {
+    check_permitted(
+        "
+         0s  ana finishes inv/1 declined never token 1 => needs a person: FAILED; total 49
+         1d  ana changes inv cancel                    => cancelled; 0 due
+         2d  web tells inv P9 returned R1 of 20        => needs a person: REVIEW; total 49
+             alarm: inv P9: charged although cancelled
+         2d  sum of inv                                => question, open -29, given up 49
+    ",
+    );
+}

@@ -193,6 +193,8 @@ impl Ledger {
         let is_asked = !account.questions.is_empty()
             || invoice.share_question().is_some()
             || invoice.asks_about_look_up();
+        // No attempt and no news has told the amount of such a payment.
+        let is_guessed = |line: &Line| line.is_from_outside() && invoice.is_only_implied(line.id());
         let receipts: Vec<&Line> = account.book.payments().collect();
         let typed: u64 = receipts
             .iter()
@@ -201,7 +203,7 @@ impl Ledger {
             .take_while(|line| line.is_typed_transfer())
             .map(|line| line.left())
             .sum();
-        if is_asked || typed >= excess {
+        if is_asked || typed >= excess || account.received().any(is_guessed) {
             0
         } else {
             excess
