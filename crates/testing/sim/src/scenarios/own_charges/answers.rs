@@ -103,9 +103,10 @@ impl Visit<'_> {
         let invoice = known.invoice.clone().unwrap_or_default();
         let collection = known.collection.clone().unwrap_or_default();
         let own = collection.own_charge.unwrap_or_default();
-        let is_settled = self.company.phase() == Phase::Answers && self.company.is_quiet(self.debt);
+        let is_settled = self.is_settled();
         let books = self.company.provider.books(self.debt);
         let is_payment_missed = books.paid().is_some() && invoice.charge_references.is_empty();
+        let open = own.sum.as_ref().map_or(0, |sum| sum.uncollected_minor);
         let presents_again = self.company.phase() == Phase::Faults
             && invoice.status() == InvoiceStatus::Failed
             && self.debt.may_be_presented_again();
@@ -131,6 +132,12 @@ impl Visit<'_> {
                     && books.paid().is_none() =>
                 {
                     self.give_up_late_return().await
+                }
+                _ if open > 0
+                    && known.person_reason() == Some(PersonReason::InvoiceChanged)
+                    && !is_payment_missed =>
+                {
+                    self.give_up(open).await
                 }
                 _ => self.correct_money(&books, &invoice).await,
             },
@@ -225,6 +232,13 @@ impl Visit<'_> {
         self.client.act(request).await.map(drop)
     }
 
+    /// Gives up a fee that has come after the payment began.
+    async fn give_up(&self, open_minor: i64) -> Result<(), Failure> {
+        let waiver = v1::GiveUpAction::new(&self.debt.id, open_minor);
+        let request = v1::ActRequest::new(Action::GiveUp(waiver));
+        self.client.act(request).await.map(drop)
+    }
+
     /// Tells the ledger that the books have no payment which it lacks.
     async fn check_look_up(&self) -> Result<(), Failure> {
         let check = v1::CheckLookUpAction::new(&self.debt.id);
@@ -309,6 +323,11 @@ impl Visit<'_> {
         self.client.state_debt(statement).await
     }
 
+    /// Whether the faults are over, and nothing about the invoice is under way.
+    fn is_settled(&self) -> bool {
+        self.company.phase() == Phase::Answers && self.company.is_quiet(self.debt)
+    }
+
     async fn resolve(&self, key: &str, word: Word) -> Result<(), Failure> {
         let is_not_charged = matches!(word, Word::NotCharged(_));
         let mut request = v1::ActRequest::new(Action::Resolve(v1::ResolveChargeRequest {
@@ -317,7 +336,8 @@ impl Visit<'_> {
             word: Some(word),
             evidence: EVIDENCE.to_owned(),
         }));
-        request.confirmed = is_not_charged;
+        // Only while the invoice is quiet can no request be a late copy.
+        request.confirmed = is_not_charged || self.is_settled();
         self.client.act(request).await.map(drop)
     }
 }

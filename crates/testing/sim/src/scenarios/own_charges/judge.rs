@@ -311,7 +311,7 @@ pub fn read_verdicts(world: &mut World, ids: Vec<String>) -> Result<Vec<Verdict>
 pub struct History {
     /// The sum of the company's credit notes.
     credited_minor: i64,
-    is_restored: bool,
+    has_fee: bool,
 }
 
 impl History {
@@ -319,15 +319,15 @@ impl History {
         let credited = if company.is_fee_waived(debt) { FEE } else { 0 };
         History {
             credited_minor: credited.cast_signed(),
-            is_restored: company.is_restored(),
+            has_fee: matches!(debt.change, Some(Change::Fee(_))),
         }
     }
 }
 
 /// The property `ledger_matches_books`: an invoice that is not listed has exactly the money and the
 /// refunds of the books. A payment that counts has the recorded total less the company's credit
-/// notes. After a restore, it may instead have the total of a listed invoice's waiting version. The
-/// ledger asks for no refund unless the invoice was cancelled.
+/// notes, or has begun before the fee. The ledger then shows the fee as open or as given up. It asks
+/// for no refund unless the invoice was cancelled.
 pub fn check_books(books: &Books, verdict: &Verdict, history: History) -> Result<()> {
     let balance = &verdict.balance;
     let has_its_money = books.paid().is_some_and(|paid| {
@@ -353,17 +353,17 @@ pub fn check_books(books: &Books, verdict: &Verdict, history: History) -> Result
     let may_refund = verdict.is_listed && balance.owed_minor == 0;
     // A listing that invites a retry excuses no missing money. A pending payment forbids the retry.
     let own = verdict.collection.own_charge.as_ref();
-    // After a restore, a payment can be for a version that waits for an attempt of the backup.
-    let waiting = own.and_then(|own| own.next_debt.as_ref());
-    let listed_total = waiting
-        .filter(|_| history.is_restored && verdict.is_listed)
-        .map(|next| next.total_minor);
     let invites_retry = verdict.invoice.status() == InvoiceStatus::Failed
         && own.is_none_or(|own| own.pending.is_empty());
+    let sum = own.and_then(|own| own.sum.as_ref());
+    let shows_fee = sum.is_some_and(|sum| sum.open_minor + sum.given_up_minor == FEE.cast_signed());
+    let before_fee = total
+        .filter(|_| history.has_fee && (shows_fee || verdict.is_listed))
+        .map(|total| total - FEE.cast_signed());
     let is_asked = verdict.is_listed && !(invites_retry && books.paid().is_some());
     if (has_its_money || has_no_money || is_asked)
         && live.all(|payment| {
-            [total, listed_total].contains(&Some(payment.request.amount.cast_signed()))
+            [total, before_fee].contains(&Some(payment.request.amount.cast_signed()))
         })
         && (balance.to_refund_minor == 0 || may_refund)
     {

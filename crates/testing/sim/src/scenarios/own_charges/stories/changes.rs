@@ -19,7 +19,9 @@ pub const STORIES: &[StoryWithEnding] = &[
     ending!(a_fee_waits_for_a_pending_debit, Paid, charged: 85),
     ending!(a_fee_during_a_good_debit_is_listed, Paid, charged: 80, listed: InvoiceChanged),
     ending!(after_a_return_the_newest_total_is_charged, Paid, charged: 85),
-    ending!(a_fee_that_a_person_has_settled_is_asked_again, Paid, charged: 80),
+    ending!(a_fee_that_is_given_up_is_not_due_after_a_return, Paid, charged: 80),
+    ending!(a_person_makes_a_part_of_a_fee_due, Paid, charged: 3),
+    ending!(a_repeated_cancellation_asks, Cancelled, charged: 0),
     ending!(a_holder_of_the_lease_brings_a_fee, Paid, charged: 85),
     ending!(money_ties_an_invoice_to_its_customer, Paid, charged: 60),
     ending!(a_transfer_and_a_credit_note_count_once, Paid, charged: 50),
@@ -104,8 +106,8 @@ async fn after_a_return_the_newest_total_is_charged(stage: &Stage) -> Result<()>
     stage.pay(stage.bill(85).version(2)).await
 }
 
-/// The person may have billed the fee under another id. Here the application then waives it.
-async fn a_fee_that_a_person_has_settled_is_asked_again(stage: &Stage) -> Result<()> {
+/// The person may have billed the fee under another id.
+async fn a_fee_that_is_given_up_is_not_due_after_a_return(stage: &Stage) -> Result<()> {
     a_fee_during_a_good_debit_is_listed(stage).await?;
     stage.confirm_first_payment().await?;
     stage.expect(InvoiceStatus::Paid, None).await?;
@@ -113,12 +115,35 @@ async fn a_fee_that_a_person_has_settled_is_asked_again(stage: &Stage) -> Result
     stage.retry("new-card").await?;
     let with_fee = stage.bill(85).version(3);
     stage
-        .is_stopped(with_fee, ChargeReason::NeedsPerson)
+        .is_stopped(with_fee.clone(), ChargeReason::OtherAmount)
+        .await?;
+    stage.pay(with_fee.amount_minor(80)).await
+}
+
+async fn a_person_makes_a_part_of_a_fee_due(stage: &Stage) -> Result<()> {
+    stage.decline(stage.bill(80).version(1)).await?;
+    transfer(stage, 80).await?;
+    let with_fee = stage.bill(85).version(2);
+    stage
+        .is_stopped(with_fee.clone().amount_minor(5), ChargeReason::Paid)
+        .await?;
+    let reopen = v1::ReopenAction::new(&stage.invoice, 3, "a part of the fee");
+    stage.act(Action::Reopen(reopen)).await?;
+    stage.pay(with_fee.amount_minor(3)).await
+}
+
+async fn a_repeated_cancellation_asks(stage: &Stage) -> Result<()> {
+    let id = &stage.invoice;
+    stage.decline(stage.bill(80)).await?;
+    stage.cancel().await?;
+    stage.client.requeue_invoice(id, "a mistake").await?;
+    stage.cancel().await?;
+    stage
+        .expect(InvoiceStatus::Cancelled, Some(PersonReason::InvoiceChanged))
         .await?;
     stage
-        .expect(InvoiceStatus::Pending, Some(PersonReason::InvoiceChanged))
-        .await?;
-    stage.pay(stage.bill(80).version(4)).await
+        .act(Action::GiveUp(v1::GiveUpAction::new(id, 80)))
+        .await
 }
 
 /// The first call has no setting that a caller of release 6 lacks.

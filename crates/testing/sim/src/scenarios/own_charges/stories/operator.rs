@@ -30,7 +30,8 @@ pub const STORIES: &[StoryWithEnding] = &[
     ending!(a_deferral_holds_until_it_is_lifted, Paid, charged: 80),
     ending!(a_cancellation_holds_until_a_requeue, Paid, charged: 80),
     ending!(an_operator_corrects_a_total_without_versions, Paid, charged: 85),
-    ending!(a_refund_of_a_payment_with_two_entries_is_explained, Paid, charged: 70),
+    ending!(a_refund_of_a_payment_with_two_entries_is_goodwill, Paid, charged: 70),
+    ending!(a_refund_before_a_lower_total_is_explained, Paid, charged: 70),
 ];
 
 /// The leader compares the ids of new payments twice a second.
@@ -293,7 +294,7 @@ async fn an_operator_corrects_a_total_without_versions(stage: &Stage) -> Result<
 }
 
 /// The holder has not learned the payment's id, so the refund's webhook brings a second entry.
-async fn a_refund_of_a_payment_with_two_entries_is_explained(stage: &Stage) -> Result<()> {
+async fn a_refund_of_a_payment_with_two_entries_is_goodwill(stage: &Stage) -> Result<()> {
     let id = &stage.invoice;
     let send = async |permission| {
         stage.execute(PLAIN.request(&permission), Succeeded);
@@ -309,10 +310,19 @@ async fn a_refund_of_a_payment_with_two_entries_is_explained(stage: &Stage) -> R
     client
         .strike_payment(id, &payment.request.key, EVIDENCE)
         .await?;
+    Ok(())
+}
+
+/// The refund of 10 has returned the discount of 5, and the rest is goodwill.
+async fn a_refund_before_a_lower_total_is_explained(stage: &Stage) -> Result<()> {
+    stage.pay(stage.bill(80).version(1)).await?;
+    stage.announce(Refunded(10)).await?;
+    let lower = stage.bill(75).version(2);
+    stage.is_stopped(lower, ChargeReason::Paid).await?;
     stage
         .expect(InvoiceStatus::Review, Some(PersonReason::Question))
         .await?;
-    let refund = format!("refund_{}", payment.id);
-    let gift = v1::ExplainRefundAction::new(id, &refund, true);
-    stage.act(Action::ExplainRefund(gift)).await
+    let refund = format!("refund_{}", stage.first_payment()?.id);
+    let answer = v1::ExplainRefundAction::new(&stage.invoice, &refund, false);
+    stage.act(Action::ExplainRefund(answer)).await
 }
