@@ -276,10 +276,12 @@ impl World {
     /// Returns the most that a new request may take. Until news arrives, the ledger cannot know of it.
     pub fn chargeable(&self) -> i64 {
         let running = self.provider.with_status(Outcome::Runs);
-        let open = self
-            .books
+        let books = &self.books;
+        // A mistaken credit note may only have shrunk a waiver.
+        let slip = books.billed(View::Real) - books.billed(View::Reported);
+        let open = books
             .open(View::Real)
-            .max(self.books.open(View::Reported));
+            .max(books.open(View::Reported) + slip.max(0));
         open - running.map(|payment| payment.amount).sum::<i64>()
     }
 }
