@@ -125,7 +125,7 @@ fn a_fee_and_a_transfer_under_a_debit_leave_the_debit_to_refund() {
          2d  ben changes inv transfer T1 of 54 => pending: P1 of L.1.inv; 0 due
          3d  web tells inv P1 succeeded        => needs a person: REVIEW; total 54
              alarm: inv P1: charged a second time
-         3d  sum of inv                        => question, open -49, refund 49
+         3d  sum of inv                        => question, open -49
          3d  step of inv                       => Refund 49, T1
     ",
     );
@@ -501,6 +501,37 @@ fn the_application_gets_no_sum_to_refund_from_an_amount_that_nobody_has_reported
          2d  web tells inv P9 returned R1 of 20        => needs a person: REVIEW; total 49
              alarm: inv P9: charged although cancelled
          2d  sum of inv                                => question, open -29, given up 49
+    ",
+    );
+}
+
+const KEEPS: &str = "refused: confirmed must be set: this payment is confirmed already, and a second \
+                     confirmation keeps the money that is too much";
+
+#[test]
+fn a_repeat_of_an_operators_report_gives_nothing_up_and_keeps_nothing() {
+    for (total, first, second, sum) in [
+        (54, "PAID", "PAID", "invoice_changed, open 5"),
+        (40, "REVIEW", KEEPS, "question, open -9, refund 9"),
+    ] {
+        check_running(&format!(
+            "1d  ben asks inv of {total} version 2 => pending: P1 of L.1.inv; total {total}
+             2d  op resolves inv/1 charged P1      => {first}
+             2d  op resolves inv/1 charged P1      => {second}
+             2d  sum of inv                        => {sum}"
+        ));
+    }
+}
+
+#[test]
+fn a_repeat_of_the_answer_about_another_customer_gives_nothing_up() {
+    check_paid(
+        "
+         1d  ben asks inv of 54 version 2          => paid by P1; total 54
+         1d  ben asks inv of 54 to cus-2 version 3 => paid by P1; total 54
+         2d  op resolves inv/1 charged P1          => PAID
+         2d  op resolves inv/1 charged P1          => PAID
+         2d  sum of inv                            => invoice_changed, open 5
     ",
     );
 }

@@ -166,3 +166,17 @@ fn a_waiting_lower_total_makes_money_of_a_cancelled_invoice_in_memory_too_much()
     ",
     );
 }
+
+#[test]
+fn a_refund_that_a_credit_note_has_explained_hides_no_later_return() {
+    check_paid(
+        "
+         1d  web tells inv P1 refunded F1 of 49 dated 23h => paid by P1; total 49
+         2d  clerk records credit C1 of 49 on inv meant   => CANCELLED
+         2d  op cancels inv                               => CANCELLED
+         3d  op upgrades to 8                             => done
+         4d  web tells inv P1 returned R1 of 49 dated 95h => cancelled; total 49
+         4d  sum of inv                                   => late_return, open 49
+    ",
+    );
+}

@@ -64,7 +64,18 @@ impl Ledger {
         if is_cancelled || old.book.accepted.is_some() {
             // The waiver has no place among the earlier facts, so their refunds must not depend on it.
             if old.asked(Question::RefundPurpose).next().is_none() {
-                self.explain_refunds(invoice, &old, &old.purposes.by_dates);
+                // Gifts above the whole debt are what a later credit note has explained.
+                let gifts = old
+                    .balance
+                    .refunded
+                    .saturating_sub(old.purposes.by_dates.total());
+                let new = invoice.account();
+                let returned = if gifts > old.sums.whole {
+                    &new.purposes.most
+                } else {
+                    &old.purposes.by_dates
+                };
+                self.explain_refunds(invoice, &old, returned);
             }
             // A cancellation gave up any later total.
             if is_cancelled {

@@ -353,10 +353,11 @@ impl Ledger {
                 invoice.check_room()?;
                 self.audit_resolved(invoice, resolve, audited);
                 if account.book.has_one_sum {
-                    // The answer about another customer says nothing about the sum.
-                    if line.is_received()
-                        && (!asked_about_version || account.question_about(id).is_some())
-                    {
+                    if asked_about_version && account.question_about(id).is_none() {
+                        // That answer says nothing about the sum, and nor does its repeat.
+                        let entry = id.clone();
+                        self.append_from(Origin::Ledger, invoice, FactKind::Confirmed { entry });
+                    } else if line.is_received() {
                         self.confirm_own_payment(invoice, &account, line)?;
                     }
                     return invoice.status_reply();

@@ -303,8 +303,12 @@ impl Invoice {
             });
             left.min(amount.get())
         };
+        // An entry in question may be no money, and would take this return or refund with it.
+        let is_sure = |entry: &Reference| account.book.has_one_sum && !account.doubts(entry);
         // Of equal entries, this returns the last.
-        let best = self.entries_of(id).max_by_key(taken);
+        let best = self
+            .entries_of(id)
+            .max_by_key(|entry| (taken(entry), is_sure(entry)));
         best.unwrap_or_else(|| id.clone())
     }
 }

@@ -2,8 +2,9 @@
 //! make money due again. Each is a waiver with an amount. See docs/internals/own-sum.md.
 
 use crate::command::RequeueInvoice;
+use crate::entry::EntryKind;
 use crate::ids::{AmountMinor, Evidence, Reference};
-use crate::journal::{FactKind, Origin, Waiver};
+use crate::journal::{Fact, FactKind, Origin, Waiver};
 use crate::ledger::Ledger;
 use crate::ledger::money::account::{Account, Question};
 use crate::ledger::money::book::Line;
@@ -109,7 +110,7 @@ impl Ledger {
     /// ends the question, and changes no sum. For any other, it gives up the open sum, or keeps the
     /// excess.
     ///
-    /// Right after a confirmation, the same word may be its repeat. It then gives nothing up, and keeps
+    /// Right after that word has recorded or confirmed the payment, it may be its own repeat. It then gives nothing up, and keeps
     /// money only if the act is confirmed or has a version.
     pub(crate) fn confirm_own_payment(
         &mut self,
@@ -126,7 +127,7 @@ impl Ledger {
             return Ok(());
         }
         let confirmed = FactKind::Confirmed { entry: id.clone() };
-        let may_be_repeat = invoice.journal().last().map(|fact| &fact.kind) == Some(&confirmed);
+        let may_be_repeat = invoice.ends_with_word_about(id);
         let kept = account.may_keep(payment);
         if kept > 0 {
             if may_be_repeat && !self.context.act.confirmed && !self.context.act.has_version {
@@ -140,9 +141,6 @@ impl Ledger {
             self.waive(invoice, account, -kept.cast_signed() - hidden, Some(id));
             return Ok(());
         }
-        if may_be_repeat {
-            return Ok(());
-        }
         let open = account.sums.uncollected();
         let ends_review = match question {
             // These have other answers.
@@ -151,9 +149,10 @@ impl Ledger {
             // A review without a question waits for this word.
             None => matches!(invoice.phase, Phase::Review(_)) && !invoice.needs_review(),
         };
-        if question.is_none() && open > 0 {
+        let is_confirmed = invoice.journal().last().map(|fact| &fact.kind) == Some(&confirmed);
+        if question.is_none() && open > 0 && !may_be_repeat {
             self.waive(invoice, account, open.cast_signed(), None);
-        } else if ends_review {
+        } else if ends_review && !is_confirmed {
             self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
                 ledger.append_fact(invoice, confirmed);
             });
@@ -195,13 +194,11 @@ impl Ledger {
             || invoice.asks_about_look_up();
         // No attempt and no news has told the amount of such a payment.
         let is_guessed = |line: &Line| line.is_from_outside() && invoice.is_only_implied(line.id());
-        let receipts: Vec<&Line> = account.book.payments().collect();
-        let typed: u64 = receipts
-            .iter()
-            .rev()
-            .filter(|line| line.left() > 0)
-            .take_while(|line| line.is_typed_transfer())
-            .map(|line| line.left())
+        let typed: u64 = account
+            .book
+            .payments()
+            .filter(|line| line.is_typed_transfer())
+            .map(Line::left)
             .sum();
         if is_asked || typed >= excess || account.received().any(is_guessed) {
             0
@@ -240,6 +237,26 @@ impl Account {
 }
 
 impl Invoice {
+    /// Whether the newest change of the journal is an operator's "charged" for this payment.
+    fn ends_with_word_about(&self, id: &Reference) -> bool {
+        let journal = self.journal();
+        // The facts that come with an entry.
+        let is_remark =
+            |fact: &&Fact| matches!(fact.kind, FactKind::Debit { .. } | FactKind::Dated { .. });
+        journal
+            .iter()
+            .rfind(|fact| !is_remark(fact))
+            .is_some_and(|fact| match &fact.kind {
+                FactKind::Confirmed { entry } => entry == id,
+                FactKind::Entry(posting) => {
+                    posting.id == *id
+                        && posting.kind == EntryKind::Payment
+                        && fact.origin == Origin::Operator
+                }
+                _ => false,
+            })
+    }
+
     /// Whether a person has made the invoice due after it was paid or cancelled, also by an undo.
     pub(super) fn was_reopened(&self) -> bool {
         let mut journal = self.extension.journal.iter().flatten();
