@@ -451,7 +451,8 @@ async fn expect_kept_news(cluster: &Cluster, early: &str, shown: &[&str]) -> Res
 async fn early_news_stays_hidden_in_the_archive_until_its_first_begin() -> Result<()> {
     const PAYMENT: &str = "payment-in-the-index";
     let mut cluster = Cluster::tuned(1, checked).await?;
-    let granted = permission(cluster.begin_own(1, begin("a", "ana", 1)).await?)?;
+    // A request's id is also that of its session, and `restored_from` opens session 1.
+    let granted = permission(cluster.begin_own(1, begin("a", "ana", 9)).await?)?;
     let report = charged(&granted.key, granted.token, PAYMENT);
     cluster.finish_own(1, report).await?;
     for id in ["b", "c", "d"] {
