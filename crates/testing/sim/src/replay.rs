@@ -268,6 +268,14 @@ impl Replay {
             }
             AuditEvent::Charged { reference } => {
                 invoice.charges.push(reference.as_str().to_owned());
+                // A return without a reference can come before news names the payment's attempt.
+                if invoice
+                    .disputed
+                    .values()
+                    .any(|lost| lost == reference.as_str())
+                {
+                    invoice.returned.extend(record.key.clone());
+                }
                 if own {
                     invoice.end_attempt();
                 }
