@@ -1,23 +1,7 @@
 //! The kinds of fault in an own invoice's sum that searches have found. See docs/internals/own-sum.md.
 
 use crate::check::check;
-
-/// Plays a story after Ana has got a permission for version 1, which is 49.
-fn check_permitted(story: &str) {
-    check(&format!(
-        "from release 8
-         0s  ana asks inv of 49 version 1 => L.1.inv of 49 within 60000 ms, token 1
-         {story}"
-    ));
-}
-
-/// Plays a story after the card payment P1 has paid the 49.
-fn check_paid(story: &str) {
-    check_permitted(&format!(
-        "0s  ana finishes inv/1 charged id P1 token 1 => paid by P1; total 49
-         {story}"
-    ));
-}
+use crate::own_sum::{check_paid, check_permitted};
 
 #[test]
 fn a_waiver_that_a_lower_total_has_shrunk_covers_no_new_fee() {
