@@ -194,7 +194,7 @@ export class Client {
   retryOwnInvoice(invoiceId: Id, options: CallOptions & { retryId: Id }): Promise<OwnInvoice>;
   /** Records money that the customer has paid another way. */
   recordOwnTransfer(invoiceId: Id, options: EntryOptions): Promise<OwnInvoice>;
-  /** Lowers what the customer owes, by at most what is unpaid or was refunded as goodwill. */
+  /** Lowers what the customer owes, by at most the unpaid rest and your goodwill refunds. */
   recordOwnCreditNote(invoiceId: Id, options: EntryOptions): Promise<OwnInvoice>;
   /**
    * Holds and renews the lease on any id while `work` runs. It is not reentrant, and it is no

@@ -238,7 +238,7 @@ pub fn check_against_balance(state: &InvoiceFacts, action: &RecordAction) -> Res
 }
 
 /// Refuses to lower a stated debt by more than is open, because money would then have to go back.
-/// With one sum, a credit note may also stand for goodwill, or for what was given up.
+/// With one sum, a credit note may also stand for goodwill, or for money that the merchant gave up.
 pub fn check_credit(state: &InvoiceFacts, credit_minor: i64) -> Result<(), Mistake> {
     let uncovered = match state.own_sum() {
         Some(sum) => (sum.open_minor + state.given_up_minor() + sum.goodwill_minor).max(0),

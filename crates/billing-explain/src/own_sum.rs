@@ -1,4 +1,4 @@
-//! The one sum of an invoice that its application charges itself, and its lines for people.
+//! The one sum of an invoice that its application charges itself, and its lines for the clerk.
 //! [`crate::choices`] has the answers. See docs/internals/own-sum.md.
 
 use billing_proto::v1::{self, InvoiceStatus, PersonReason};

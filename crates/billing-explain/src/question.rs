@@ -252,7 +252,7 @@ fn version_clause(state: &InvoiceFacts) -> Option<String> {
     ))
 }
 
-/// Says that a refund has lowered what is owed, in lower case and without a full stop. `None`: no
+/// Says that a refund has lowered the debt, in lower case and without a full stop. `None`: no
 /// refund has.
 fn goodwill_clause(state: &InvoiceFacts) -> Option<String> {
     let goodwill = state.own_sum()?.goodwill_minor;

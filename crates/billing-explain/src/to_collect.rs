@@ -25,7 +25,7 @@ impl InvoiceFacts {
         (open == 0 || !self.are_sums_in_question()).then_some(open)
     }
 
-    /// Whether an answer may still change what is owed or held.
+    /// Whether an answer may still change what the customer owes or has paid.
     pub(crate) fn are_sums_in_question(&self) -> bool {
         self.sums_question().is_some()
             || !self.unrecorded_news().is_empty()

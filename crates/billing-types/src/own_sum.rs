@@ -16,7 +16,7 @@ pub struct OwnSum {
     pub shares_given: u64,
     pub returned: u64,
     pub refunded: u64,
-    /// What is owed, less what is held. Negative: the sum to refund.
+    /// What the customer owes, less what the merchant holds. Negative: the sum to refund.
     pub open: i64,
     /// The part of `open` that only a person can make due, because the invoice is paid or cancelled.
     pub uncollected: u64,

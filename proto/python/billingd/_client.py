@@ -422,7 +422,7 @@ class Client:
         currency: str,
         at: datetime | None = None,
     ) -> OwnInvoice:
-        """Lowers what the customer owes, by at most what is unpaid or was refunded as goodwill.
+        """Lowers what the customer owes, by at most the unpaid rest and your goodwill refunds.
         The total stays.
 
         id: the credit note's number. A repeat with it changes nothing.

@@ -107,7 +107,7 @@ impl Client {
         self.invoice_after(request).await
     }
 
-    /// Lowers what the customer owes, by at most what is unpaid or was refunded as goodwill. The
+    /// Lowers what the customer owes, by at most the unpaid rest and your goodwill refunds. The
     /// total stays. Safe to repeat.
     pub async fn record_own_credit_note(
         &self,

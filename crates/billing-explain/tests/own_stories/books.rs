@@ -236,7 +236,7 @@ impl Books {
         (self.owed(view) - self.held(view)).max(-refundable)
     }
 
-    /// Gives up what is open as far as the shop knows.
+    /// The shop gives up the open sum, as far as it knows that sum.
     pub fn give_up_rest(&mut self) {
         self.given_up += self.open(View::Reported).max(0);
         self.late_cancellation = None;
@@ -249,7 +249,7 @@ impl Books {
         }
     }
 
-    /// Notes that the shop bills this much less. The fall first takes the place of what was given up,
+    /// Notes that the shop bills this much less. The fall first takes the place of its waivers,
     /// and then takes later fees back. The rest is the reason of a goodwill refund if the shop has meant
     /// that, or if both amounts are the same.
     pub fn note_fall(&mut self, amount: i64, purpose: Purpose) {

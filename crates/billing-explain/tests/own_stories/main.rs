@@ -5,7 +5,10 @@
 //! Environment variables: `OWN_STORIES` is the number of stories, and `OWN_FIRST_SEED` the first seed.
 //! A failure prints the shrunk stories, each with the command that repeats it.
 
-#![allow(clippy::expect_used, reason = "a test: what is drawn is in bounds")]
+#![allow(
+    clippy::expect_used,
+    reason = "a test: the stories draw values in bounds"
+)]
 #![allow(
     clippy::disallowed_macros,
     clippy::disallowed_methods,

@@ -109,14 +109,14 @@ pub enum Purpose {
 /// What the merchant wants if it has a choice.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub enum Decision {
-    /// It charges what is open, and keeps money that it had given up.
+    /// The shop charges the open sum, and keeps money that it had given up.
     #[default]
     Collect,
     /// It reopens half of an open sum, gives up the rest, and refunds any excess.
     CollectHalf,
-    /// It gets a transfer for what is open, and refunds any excess.
+    /// The shop gets a transfer for the open sum, and refunds any excess.
     AskForTransfer,
-    /// It gives up what is open, and refunds any excess.
+    /// The shop gives up the open sum, and refunds any excess.
     GiveUp,
 }
 

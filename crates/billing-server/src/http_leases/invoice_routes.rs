@@ -198,7 +198,7 @@ async fn record_own_transfer(
     answer(caller.response(call).await)
 }
 
-/// Lowers what the customer owes, by at most what is unpaid or was refunded as goodwill.
+/// Lowers what the customer owes, by at most the unpaid rest and your goodwill refunds.
 ///
 /// Needs the role `charger`. The total stays. Safe to repeat.
 #[utoipa::path(post, path = "/v1/charges/record-own-credit-note", request_body = RecordOwnEntryRequest, responses(

@@ -555,7 +555,7 @@ impl Ledger {
         let (most, what) = if self.context.act.even_if_paid {
             (account.sums.whole, "is left of the debt")
         } else if let Some(own) = account.sums.own {
-            // A note may also explain a refund, or stand for what was given up.
+            // A note may also explain a refund, or stand for money that the merchant gave up.
             let unpaid = own.open + own.given_up.max(0) + own.goodwill.cast_signed();
             let most = unpaid.max(0).unsigned_abs().min(account.sums.whole);
             let is_due = most == account.balance.due;

@@ -33,7 +33,7 @@ enum Order {
 ///
 /// A single refund can have returned more in the first account. For example, 20 too many came before
 /// or after one refund of 20, and surely before a second one. The first account has 0 and 20, and the
-/// other one 20 and 0. Both add up alike, so nobody is asked.
+/// other one 20 and 0. Both add up alike, so the ledger does not ask.
 pub(super) fn purposes(journal: &[Fact], book: &Book) -> Purposes {
     let mut refunds: Vec<&Line> = book.refunds().collect();
     refunds.sort_by_key(|refund| (refund.at(), refund.position));

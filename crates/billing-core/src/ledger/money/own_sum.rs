@@ -2,13 +2,13 @@
 //! docs/internals/own-sum.md.
 //!
 //! ```text
-//! owed = the highest version's total - credit notes - what was given up
+//! owed = the highest version's total - credit notes - what the merchant gave up
 //! held = payments + transfers + shares received - shares given - returns - refunds
 //! open = owed - held
 //! ```
 //!
 //! Goodwill is given up and is no longer held, so it cancels out of `open`. This file leaves it out
-//! of both sides: *covered* is what is held, plus the goodwill.
+//! of both sides: *covered* is what the merchant holds, plus the goodwill.
 
 use super::book::{Book, Line, Returned};
 use super::gap::shortfall;
@@ -106,14 +106,14 @@ fn whole_at(book: &Book, position: usize) -> i64 {
         .cast_signed()
 }
 
-/// A fact that changes what is owed.
+/// A fact that changes what the customer owes.
 enum Change {
     Total(u64),
     CreditNote(u64),
     Waiver(i64),
 }
 
-/// Returns what is owed after the fact at `position`, without goodwill.
+/// Returns what the customer owes after the fact at `position`, without goodwill.
 pub(super) fn owed_at(book: &Book, position: usize) -> i64 {
     let waivers = book.waivers.iter().filter(|line| {
         line.position <= position && line.ended_at.is_none_or(|ended_at| ended_at > position)
@@ -159,7 +159,8 @@ fn owed_with(book: &Book, position: usize, covered: i64) -> i64 {
     owed_at(book, position).min(whole_at(book, position).max(covered))
 }
 
-/// Returns what is still given up after the total or a credit note has changed the debt by `change`.
+/// Returns what the merchant still gives up after a total or a credit note has changed the debt by
+/// `change`.
 /// A fall shrinks it, and a rise shrinks a kept excess. Neither grows again.
 ///
 /// For example, an invoice of 49 is cancelled with 30 paid, which gives up 19. After a credit note of
@@ -228,7 +229,7 @@ struct Paid {
 fn paid_in(book: &Book, returned: &Returned, gap: i64) -> Option<Paid> {
     let stated_at = book.statements.first()?.position;
     let mut paid: Option<Paid> = None;
-    // What was owed before a change of the total under a running payment.
+    // What the customer owed before a change of the total under a running payment.
     let mut owed_when_begun: Option<i64> = None;
     for position in changes(book) {
         let position = position.max(stated_at);

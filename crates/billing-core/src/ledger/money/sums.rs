@@ -21,7 +21,7 @@ pub(crate) struct Sums {
 }
 
 impl Sums {
-    /// The sums on which somebody acts.
+    /// The sums on which the application or an operator acts.
     pub fn outcome(&self) -> (u64, u64, u64) {
         (self.balance.due, self.balance.to_refund, self.uncollected())
     }

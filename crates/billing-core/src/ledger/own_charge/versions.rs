@@ -232,8 +232,8 @@ impl Invoice {
     }
 
     /// Returns the recorded debt with the total of the highest version, if that differs and counts. Under
-    /// another customer, it counts only while the invoice is cancelled, because that version then asks
-    /// nobody.
+    /// another customer, it counts only while the invoice is cancelled, because the ledger then does
+    /// not ask about that version.
     pub(crate) fn next_total(&self) -> Option<SubmitInvoice> {
         let next = self.next_debt()?;
         let recorded = self.submission.as_ref()?;

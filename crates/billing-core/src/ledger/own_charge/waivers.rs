@@ -19,7 +19,7 @@ impl Ledger {
     /// Records what the invoice's cancellation gives up: all that is open.
     pub(crate) fn give_up_with_cancellation(&mut self, invoice: &mut InvoiceHandle) {
         if invoice.lacks_waiver() && !self.context.act.may_be_repeat {
-            // While a refund is in question, only what is open for every answer.
+            // While a refund is in question, the merchant gives up only the least open sum.
             let account = invoice.account();
             let unclear = account.purposes.most.total() - account.purposes.least.total();
             let open = account.sums.uncollected() + account.balance.gap;
@@ -110,8 +110,8 @@ impl Ledger {
     /// ends the question, and changes no sum. For any other, it gives up the open sum, or keeps the
     /// excess.
     ///
-    /// Right after that word has recorded or confirmed the payment, it may be its own repeat. It then gives nothing up, and keeps
-    /// money only if the act is confirmed or has a version.
+    /// Right after that word has recorded or confirmed the payment, it may be its own repeat. It then
+    /// gives nothing up, and keeps money only if the act is confirmed or has a version.
     pub(crate) fn confirm_own_payment(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -135,7 +135,7 @@ impl Ledger {
                              keeps the money that is too much";
                 return Err(invalid("confirmed", bound));
             }
-            // The part of the waivers that the sum does not show would take the place of what is kept.
+            // A hidden part of the waivers would otherwise replace the money that the merchant keeps.
             let shown = account.sums.own.map_or(0, |own| own.given_up);
             let hidden = (account.book.waived() - shown).max(0);
             self.waive(invoice, account, -kept.cast_signed() - hidden, Some(id));

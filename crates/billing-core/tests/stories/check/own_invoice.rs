@@ -37,7 +37,7 @@ impl Play {
         self.ledger.own_invoice(&id, record).unwrap()
     }
 
-    /// Returns the invoice's case and its open sum, with what is given up, and what the application
+    /// Returns the invoice's case and its open sum, with the waivers, and what the application
     /// may refund. Checks that the lines add up.
     pub(super) fn sum(&self, id: &str) -> String {
         let own = self.view(id).and_then(|view| view.collection?.own_charge);

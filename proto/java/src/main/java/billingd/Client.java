@@ -188,7 +188,7 @@ public final class Client implements AutoCloseable {
     }
 
     /**
-     * Lowers what the customer owes, by at most what is unpaid or was refunded as goodwill. The
+     * Lowers what the customer owes, by at most the unpaid rest and your goodwill refunds. The
      * total stays.
      *
      * @param id the credit note's number. A repeat with it changes nothing
