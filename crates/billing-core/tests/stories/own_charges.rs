@@ -541,7 +541,7 @@ fn two_ids_for_one_attempt_are_a_question_and_no_advice_to_refund() {
          8s  cyd finishes two/1 charged id pay_3         => needs a person: REVIEW
              alarm: two pay_3: charged a second time
          9s  op resolves two/1 charged pay_3             => REVIEW
-         9s  op records refund re_1 of 80 from pay_3 on two => PAID
+        11s  op records refund re_1 of 80 from pay_3 on two dated 10s => PAID
     ",
     );
 }

@@ -350,6 +350,30 @@ fn a_refund_without_a_date_asks_before_it_is_set_against_other_money() {
 }
 
 #[test]
+fn a_refund_without_a_date_asks_even_if_it_has_the_amount_of_the_excess() {
+    check_paid(
+        "
+         3d  op records transfer T1 of 30 on inv dated 2d => REVIEW
+             alarm: inv T1: charged a second time
+         4d  web tells inv P1 refunded F1 of 30           => needs a person: REVIEW; total 49
+         4d  step of inv                                  => ExplainRefund 30, F1
+         5d  web tells inv P1 refunded F1 of 30 dated 3d  => paid by P1; total 49
+    ",
+    );
+}
+
+#[test]
+fn a_refund_that_is_dated_in_the_millisecond_of_its_report_has_a_date() {
+    check_paid(
+        "
+         3d  op records transfer T1 of 30 on inv dated 2d => REVIEW
+             alarm: inv T1: charged a second time
+         4d  web tells inv P1 refunded F1 of 30 dated 4d  => paid by P1; total 49
+    ",
+    );
+}
+
+#[test]
 fn to_confirm_a_questioned_payment_keeps_a_fee_owed() {
     check_running(
         "
@@ -484,7 +508,7 @@ fn the_date_of_a_typed_refund_can_show_that_it_came_before_the_excess() {
         "
          3min  op records transfer T1 of 49 on inv dated 2min => REVIEW
                alarm: inv T1: charged a second time
-         4min  op records refund F1 of 49 from P1 on inv      => PAID
+         4min  clerk records refund F1 of 49 from P1 on inv   => PAID
          5min  web tells inv P1 refunded F1 of 49 dated 1min  => needs a person: REVIEW; total 49
                alarm: inv T1: charged a second time
          5min  sum of inv                                     => question, open -49, goodwill 49

@@ -128,17 +128,6 @@ impl Books {
         self.change(id, |entry| entry.is_reported = true);
     }
 
-    /// Notes a refund's news without a date. If it is for just the sum that the shop has to refund by
-    /// then, the shop books it as that refund.
-    pub fn note_undated_refund(&mut self, id: &str) {
-        let excess = -self.open(View::Reported);
-        self.change(id, |refund| {
-            if !refund.is_reported && refund.amount == excess {
-                refund.overpayment = excess;
-            }
-        });
-    }
-
     pub fn note_withdrawn(&mut self, id: &str) {
         self.change(id, |entry| entry.is_withdrawn = true);
     }

@@ -6,7 +6,7 @@ use billing_explain::cause::Cause;
 use billing_explain::collection::reason_key;
 
 use crate::application::{is_final, to_refund};
-use crate::books::{Kind, View};
+use crate::books::{Kind, LateCancellation, View};
 use crate::node::{INVOICE, Node};
 use crate::world::World;
 
@@ -116,16 +116,13 @@ impl World {
         Demand::RefundsOnlyTheExcess.require([0, excess].contains(&for_application), || {
             format!("the application is to refund {for_application}, and {excess} are too much")
         })?;
-        if self.is_asking() {
-            return Ok(());
-        }
         let shown = facts.sums().to_refund.cast_signed();
-        Demand::RefundsOnlyTheExcess.require(shown <= excess, || {
+        // The queue has sent a cancellation that the shop has not meant, and a person must say so.
+        let is_misled = self.books.late_cancellation == Some(LateCancellation::Repeat);
+        Demand::RefundsOnlyTheExcess.require(shown <= excess || is_misled, || {
             format!("{shown} are shown to refund, and {excess} are too much")
         })?;
-        // A question about a refund or an upgrade waits until the attempt has ended.
-        let may_ask = self.books.has_money_back() || facts.rule_change().is_some();
-        if facts.open_attempt.is_some() && may_ask {
+        if self.is_asking() {
             return Ok(());
         }
         let due = invoice.due.cast_signed();
@@ -154,7 +151,13 @@ impl World {
             .ledger
             .invoice_view(&InvoiceId::new(INVOICE).expect("a word"));
         let Some(shown) = view.and_then(|view| view.collection?.own_charge?.sum) else {
-            return Ok(());
+            // An invoice without a journal, or of release 7, shows only its result.
+            let sums = self.node.facts().sums();
+            let shown = sums.due.cast_signed() - sums.to_refund.cast_signed();
+            let open = self.books.open(View::Real);
+            return Demand::SumsAreTrue.require(shown == open, || {
+                format!("{shown} are shown as open, and the books have {open}")
+            });
         };
         let books = &self.books;
         let sum = |kind| books.sum(View::Real, kind);

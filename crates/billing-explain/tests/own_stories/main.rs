@@ -35,7 +35,10 @@ use world::World;
 
 const STORIES: u64 = 300;
 /// These have found faults that few stories reach.
-const KEPT_SEEDS: [u64; 7] = [10_267, 12_262, 13_463, 13_730, 24_947, 35_768, 36_284];
+const KEPT_SEEDS: [u64; 14] = [
+    10_267, 12_262, 13_463, 13_730, 24_947, 35_768, 36_284, 333_714, 707_719, 708_749, 708_781,
+    723_217, 726_349, 729_000,
+];
 const THREADS_MAX: usize = 4;
 /// For each demand.
 const SHRUNK_MAX: usize = 12;

@@ -242,12 +242,7 @@ impl World {
             PaymentStatus::Pending { .. }
             | PaymentStatus::Failed(_)
             | PaymentStatus::Succeeded { .. } => {}
-            PaymentStatus::Refunded(back) => {
-                if webhook.at.is_none() {
-                    self.books.note_undated_refund(back.id.as_str());
-                }
-                self.books.note_reported(back.id.as_str());
-            }
+            PaymentStatus::Refunded(back) => self.books.note_reported(back.id.as_str()),
             PaymentStatus::Returned(back) => {
                 self.books.note_reported(back.id.as_str());
                 self.application.is_finished = false;

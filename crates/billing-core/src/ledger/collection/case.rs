@@ -303,7 +303,9 @@ impl Invoice {
             && !self.asks_only_about_version();
         // A FAILED invoice is listed for its own reason.
         let asks_total = self.phase != Phase::Failed && self.asks_for_total(account);
-        if is_asked || asks_total || account.balance.gap > 0 {
+        let is_asked_early =
+            !matches!(self.phase, Phase::Review(_)) && account.step_outside_review().is_some();
+        if is_asked || asks_total || is_asked_early || account.balance.gap > 0 {
             Some(PersonReason::Question)
         } else if !account.book.open_disputes.is_empty() {
             Some(PersonReason::OpenDispute)

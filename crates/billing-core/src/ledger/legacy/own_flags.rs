@@ -62,6 +62,10 @@ impl Ledger {
         };
         let is_cancelled = old.book.cancellation.is_some();
         if is_cancelled || old.book.accepted.is_some() {
+            // A cancellation gave up any later total.
+            if is_cancelled {
+                self.count_waiting_total(invoice);
+            }
             // The waiver has no place among the earlier facts, so their refunds must not depend on it.
             if old.asked(Question::RefundPurpose).next().is_none() {
                 // Gifts above the whole debt are what a later credit note has explained.
@@ -76,10 +80,6 @@ impl Ledger {
                     &old.purposes.by_dates
                 };
                 self.explain_refunds(invoice, &old, returned);
-            }
-            // A cancellation gave up any later total.
-            if is_cancelled {
-                self.count_waiting_total(invoice);
             }
             let kept = invoice.change().extension.kept_before_return.take();
             let kept = kept.map_or(0, |kept| kept.min(old.sums.whole));

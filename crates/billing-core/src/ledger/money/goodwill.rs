@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::balance::Reading;
 use super::book::{Book, Line, Returned};
-use super::own_sum::{changes, lost_here, owed_at};
+use super::own_sum::{changes, lost_here, owed_at, whole_at};
 use super::purposes::Purposes;
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::WallTime;
@@ -41,7 +41,7 @@ pub(super) fn purposes(journal: &[Fact], book: &Book) -> Purposes {
     let mut returned_least = 0;
     let mut returned_most = 0;
     for line in refunds {
-        let refund = Refund::new(journal, book, line, returned_most);
+        let refund = Refund::new(journal, book, line);
         let sums = refund.possible_excesses();
         let left_after = |returned: i64| {
             let left = sums.iter().map(move |sum| (sum - returned).max(0));
@@ -78,26 +78,14 @@ struct Refund<'a> {
     book: &'a Book,
     line: &'a Line,
     made: TimeRange,
-    /// What the ledger has shown as paid above the debt at that time, before all refunds.
-    shown: i64,
 }
 
 impl<'a> Refund<'a> {
-    /// `returned` is what the earlier refunds have returned.
-    ///
-    /// A person records a refund right after it is made. News without a date may be late, unless it is
-    /// for exactly the sum that the ledger has asked for.
-    fn new(journal: &'a [Fact], book: &'a Book, line: &'a Line, returned: i64) -> Self {
+    /// A person records a refund right after it is made. News without a date may be late.
+    fn new(journal: &'a [Fact], book: &'a Book, line: &'a Line) -> Self {
         let mut made = moved_in(journal, book, line);
-        let is_known = |position: usize| {
-            position < line.position && journal[position].recorded_at <= Some(made.last)
-        };
-        let past = Reading::new(journal, book.currency, is_known);
-        let balance = past.sums(&Returned::default()).balance;
-        let shown = balance.paid.cast_signed() - balance.owed.cast_signed();
         let is_recent = Some(made.last) == journal[line.position].recorded_at;
-        let is_asked_for = shown - returned == line.amount.cast_signed();
-        if is_recent && (line.origin == Origin::Operator || is_asked_for) {
+        if is_recent && line.origin == Origin::Operator {
             made.first = made.last;
         }
         Self {
@@ -105,35 +93,41 @@ impl<'a> Refund<'a> {
             book,
             line,
             made,
-            shown,
         }
     }
 
-    /// Returns what the refund has returned by a person's answer, unless that is outdated.
+    /// Returns what the refund has returned by a person's answer or the upgrade, unless that is outdated.
     ///
-    /// A person only says yes or no, and the ledger stores the amount that follows from its facts. So an
-    /// amount for a part of the refund ends when an entry is taken back or the debt falls.
+    /// A person only says yes or no, and the ledger stores the amount that follows from its facts. So
+    /// the amount ends when those change. Only a person's "all of it was a gift" stays.
     fn answer(&self) -> Option<u64> {
         let returned = self.line.explained?;
-        let is_answer = |fact: &Fact| {
-            fact.origin == Origin::Operator
-                && matches!(&fact.kind, FactKind::RefundExplained { refund, .. } if refund == self.line.id())
+        let position = self.journal.iter().rposition(|fact| {
+            matches!(&fact.kind, FactKind::RefundExplained { refund, .. } if refund == self.line.id())
+        })?;
+        let is_gift = returned == 0 && self.journal[position].origin == Origin::Operator;
+        (is_gift || !self.has_past_changed_after(position)).then_some(returned)
+    }
+
+    /// Whether a fact after `position` may change the overpayment before the refund: an entry is taken
+    /// back, the invoice is lowered, or earlier money is reported.
+    fn has_past_changed_after(&self, position: usize) -> bool {
+        let book = self.book;
+        let takes_back = |fact: &Fact| {
+            matches!(
+                fact.kind,
+                FactKind::Struck { .. } | FactKind::Retracted { .. } | FactKind::Undone { .. }
+            )
         };
-        let is_outdated = |position: usize| {
-            let takes_back = |fact: &Fact| {
-                matches!(
-                    fact.kind,
-                    FactKind::Struck { .. } | FactKind::Retracted { .. } | FactKind::Undone { .. }
-                )
-            };
-            let owed = owed_at(self.book, position);
-            let is_lower = |later: usize| later > position && owed_at(self.book, later) < owed;
-            self.journal[position..].iter().any(takes_back)
-                || changes(self.book).into_iter().any(is_lower)
+        let whole = whole_at(book, position);
+        let is_lower = |later: usize| later > position && whole_at(book, later) < whole;
+        let is_reported_late = |line: &Line| {
+            line.position > position
+                && self.order_of(moved_in(self.journal, book, line), line.position) != Order::After
         };
-        let is_part = (1..self.line.amount).contains(&returned);
-        let answered_at = self.journal.iter().rposition(is_answer);
-        (!is_part || !answered_at.is_some_and(is_outdated)).then_some(returned)
+        self.journal[position..].iter().any(takes_back)
+            || changes(book).into_iter().any(is_lower)
+            || book.payments().any(is_reported_late)
     }
 
     /// Returns each sum by which the money may have exceeded the debt, before all refunds.
@@ -141,15 +135,27 @@ impl<'a> Refund<'a> {
     /// The merchant may also have refunded by what the ledger has shown. For example, a transfer
     /// overpays the invoice, the card is refunded, and the transfer is then struck.
     fn possible_excesses(&self) -> BTreeSet<i64> {
-        let excesses_at = |moment| {
+        let mut sums = BTreeSet::new();
+        for moment in self.moments() {
             let made = TimeRange::at(moment);
-            Self { made, ..*self }.excesses()
-        };
-        let mut sums: BTreeSet<i64> = self.moments().into_iter().flat_map(excesses_at).collect();
-        if sums.first().is_some_and(|least| *least < self.shown) {
-            sums.insert(self.shown);
+            let excesses = Self { made, ..*self }.excesses();
+            let shown = self.excess_shown_at(moment);
+            if excesses.first().is_some_and(|least| *least < shown) {
+                sums.insert(shown);
+            }
+            sums.extend(excesses);
         }
         sums
+    }
+
+    /// Returns what the ledger has shown as paid above the debt, before all refunds.
+    fn excess_shown_at(&self, moment: WallTime) -> i64 {
+        let is_known = |position: usize| {
+            position < self.line.position && self.journal[position].recorded_at <= Some(moment)
+        };
+        let past = Reading::new(self.journal, self.book.currency, is_known);
+        let balance = past.sums(&Returned::default()).balance;
+        balance.paid.cast_signed() - balance.owed.cast_signed()
     }
 
     /// Returns one moment for each place that the refund can have among the other events.

@@ -92,7 +92,7 @@ fn at_least_zero(amount: i64) -> u64 {
 
 /// Returns the total less the credit notes, after the fact at `position`. Before the first statement,
 /// its total counts.
-fn whole_at(book: &Book, position: usize) -> i64 {
+pub(super) fn whole_at(book: &Book, position: usize) -> i64 {
     let mut statements = book.statements.iter();
     let newest = statements.rfind(|statement| statement.position <= position);
     let total = newest.or(book.statements.first());

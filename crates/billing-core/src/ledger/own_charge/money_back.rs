@@ -5,7 +5,7 @@ use super::tracked::{Order, Report, succeeded};
 use crate::audit::AuditEvent;
 use crate::command::{MoneyBack, RecordEntry};
 use crate::entry::EntryKind;
-use crate::ids::{AmountMinor, AttemptNumber, Reference};
+use crate::ids::{AmountMinor, AttemptNumber, Reference, WallTime};
 use crate::journal::{Doubt, FactKind, Origin};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
@@ -134,6 +134,10 @@ impl Ledger {
         let mut record = RecordEntry::new(&invoice.id, &back.id, kind.of(&entry));
         record.amount = Some(back.amount);
         record.at = report.at;
+        // The journal takes the very millisecond of the report for a missing date.
+        if !is_return && self.has(Addition::OneSum) && report.at == Some(self.wall_earliest()) {
+            record.at = report.at.map(|at| WallTime(at.0.saturating_sub(1)));
+        }
         self.record_return(invoice, &record, false)?;
         // The provider may have two ids for one payment, whose money is then gone.
         let other = match line {

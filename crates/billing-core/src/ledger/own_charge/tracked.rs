@@ -213,6 +213,7 @@ impl Invoice {
             || self.may_have_guessed_amount()
             || !self.unrecorded_news().is_empty()
             || (self.has_one_sum() && self.asks_about_version())
+            || (self.may_be_charged() && self.awaits_payment_for_version())
     }
 
     /// Whether an operator must still confirm the amount of a payment that belongs to no attempt.
