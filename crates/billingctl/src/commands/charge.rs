@@ -3,6 +3,7 @@
 
 use billing_client::{Failure, PaymentFailure, PaymentNews, Rejection};
 use billing_explain::entry::typed_date;
+use billing_explain::journal::action_name;
 use billing_explain::slips::{NewMoney, Slip, slips};
 use billing_explain::{audience::Audience, collection::invoice_step};
 use billing_proto::v1::{
@@ -264,6 +265,7 @@ async fn resolve(
     } else {
         Action::Resolve(request)
     };
+    let before = context.cluster.invoice(&invoice_id).await.ok();
     let now = match act::send(&client, action.clone()).await {
         Err(Failure::Rejected(Rejection::InvalidArgument { field, bound }))
             if field == "confirmed" =>
@@ -275,7 +277,28 @@ async fn resolve(
         }
         answer => answer?,
     };
+    if let Some(note) = waiver_note(context.cluster, before).await {
+        context.say(&format!("note: {note}"));
+    }
     Ok((invoice_id, now))
+}
+
+/// Names the money that `--charged` has just given up or kept, and its undo. The operator may only
+/// have meant to report a payment, which a webhook has recorded a moment earlier.
+async fn waiver_note(cluster: &Cluster, before: Option<InvoiceFacts>) -> Option<String> {
+    let before = before.filter(|before| before.own_sum().is_some())?;
+    let after = cluster.invoice(before.invoice_id()).await.ok()?;
+    let waiver = after.undoable().iter().find(|action| {
+        matches!(action.kind, ActionKind::Cancellation | ActionKind::Keep)
+            && before.undoable().iter().all(|known| known.id != action.id)
+    })?;
+    Some(format!(
+        "the payment was recorded already, so this counts as {}; to take it back: billingctl \
+         invoice undo {} --action {}",
+        action_name(&after, waiver),
+        quoted(after.invoice_id()),
+        waiver.id
+    ))
 }
 
 /// An own payment that an operator has seen at the provider, as pending or as failed.
