@@ -118,7 +118,8 @@ impl World {
         })?;
         let shown = facts.sums().to_refund.cast_signed();
         // The queue has sent a cancellation that the shop has not meant, and a person must say so.
-        let is_misled = self.books.late_cancellation == Some(LateCancellation::Repeat);
+        let is_misled =
+            self.is_asking() && self.books.late_cancellation == Some(LateCancellation::Repeat);
         Demand::RefundsOnlyTheExcess.require(shown <= excess || is_misled, || {
             format!("{shown} are shown to refund, and {excess} are too much")
         })?;

@@ -10,7 +10,7 @@ use crate::ids::InvoiceId;
 use crate::journal::{Fact, FactKind, Origin};
 use crate::ledger::Ledger;
 use crate::ledger::money::account::{Account, Question};
-use crate::ledger::money::book::Returned;
+use crate::ledger::money::book::{Line, Returned};
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::own_charge::waiver;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -110,13 +110,13 @@ impl Ledger {
         }
     }
 
-    /// Stores what each refund of `account` has returned.
+    /// Stores what each refund of `account` has returned, unless an earlier answer still holds.
     fn explain_refunds(&self, invoice: &mut InvoiceHandle, account: &Account, by: &Returned) {
-        for line in account
-            .book
-            .refunds()
-            .filter(|line| line.explained.is_none())
-        {
+        let purposes = &account.purposes;
+        let lacks_answer = |line: &&Line| {
+            line.explained.is_none() || purposes.least.by(line) != purposes.most.by(line)
+        };
+        for line in account.book.refunds().filter(lacks_answer) {
             let refund = line.id().clone();
             let returned = by.by(line);
             self.append_from(

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use super::balance::Reading;
-use super::book::{Book, Line, Returned};
+use super::book::{Book, Line, Returned, standing_facts};
 use super::own_sum::{changes, lost_here, owed_at, whole_at};
 use super::purposes::Purposes;
 use crate::entry::{EntryKind, VoidReason};
@@ -102,21 +102,29 @@ impl<'a> Refund<'a> {
     /// the amount ends when those change. Only a person's "all of it was a gift" stays.
     fn answer(&self) -> Option<u64> {
         let returned = self.line.explained?;
-        let position = self.journal.iter().rposition(|fact| {
+        let facts = standing_facts(self.journal, |_| true);
+        let (position, answer) = facts.into_iter().rfind(|(_, fact)| {
             matches!(&fact.kind, FactKind::RefundExplained { refund, .. } if refund == self.line.id())
         })?;
-        let is_gift = returned == 0 && self.journal[position].origin == Origin::Operator;
+        let is_gift = returned == 0 && answer.origin == Origin::Operator;
         (is_gift || !self.has_past_changed_after(position)).then_some(returned)
     }
 
-    /// Whether a fact after `position` may change the overpayment before the refund: an entry is taken
-    /// back, the invoice is lowered, or earlier money is reported.
+    /// Whether a fact after `position` may change the overpayment before the refund: an entry is
+    /// taken back or corrected, the invoice is lowered, or earlier money is reported.
+    ///
+    /// For example, a transfer of 30 too many is typed as 10, and all 30 are refunded. The answer
+    /// stores 10. If it outlived the correction to 30, the ledger would advise a refund of 20 more.
     fn has_past_changed_after(&self, position: usize) -> bool {
         let book = self.book;
-        let takes_back = |fact: &Fact| {
+        let changes_entry = |fact: &Fact| {
             matches!(
                 fact.kind,
-                FactKind::Struck { .. } | FactKind::Retracted { .. } | FactKind::Undone { .. }
+                FactKind::Struck { .. }
+                    | FactKind::Retracted { .. }
+                    | FactKind::Undone { .. }
+                    | FactKind::Corrected { .. }
+                    | FactKind::Reversed { .. }
             )
         };
         let whole = whole_at(book, position);
@@ -125,7 +133,7 @@ impl<'a> Refund<'a> {
             line.position > position
                 && self.order_of(moved_in(self.journal, book, line), line.position) != Order::After
         };
-        self.journal[position..].iter().any(takes_back)
+        self.journal[position..].iter().any(changes_entry)
             || changes(book).into_iter().any(is_lower)
             || book.payments().any(is_reported_late)
     }
