@@ -3,7 +3,8 @@
 //! an upgrade is finished. Never change their effect.
 //!
 //! `conversion.rs` gives their records a journal, and `either.rs` reads a record with or without one.
-//! `own_flags.rs` gives an own invoice of release 7 its waivers.
+//! `own_flags.rs` gives an own invoice of release 7 its waivers, and `own_branches.rs` has what
+//! releases 6 and 7 do differently about own charges.
 //!
 //! All other rules are shared. Where an earlier release lacks one step in the middle of a shared
 //! rule, that step is an [`Addition`].
@@ -12,6 +13,7 @@ mod branches;
 pub(super) mod causes;
 mod conversion;
 mod either;
+mod own_branches;
 mod own_flags;
 mod records;
 mod release_2;

@@ -15,6 +15,7 @@ use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::own_charge::waiver;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
+use crate::own_charge::OwnDebt;
 
 impl Ledger {
     /// Converts the own invoices in memory whose sums can differ, in the order of their ids.
@@ -35,6 +36,17 @@ impl Ledger {
     pub(in crate::ledger) fn follow_one_sum(&mut self, invoice: &mut InvoiceHandle) {
         if self.is_to_convert(invoice) {
             self.change_money(invoice, MoneyChangeCause::Other, |_, _| {});
+        }
+    }
+
+    /// Converts the invoice before a version with this debt is stored, unless that changes no debt.
+    pub(in crate::ledger) fn convert_for_version(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        debt: &OwnDebt,
+    ) {
+        if invoice.debt().as_ref() != Some(debt) || invoice.next_debt().is_some() {
+            self.follow_one_sum(invoice);
         }
     }
 

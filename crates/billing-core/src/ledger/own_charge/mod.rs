@@ -60,4 +60,5 @@ mod view;
 mod waivers;
 
 pub(super) use reversals::BackKind;
+pub(super) use versions::way_without_version;
 pub(super) use waivers::waiver;

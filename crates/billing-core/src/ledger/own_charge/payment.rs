@@ -203,15 +203,6 @@ impl Ledger {
         first
     }
 
-    /// Returns the doubt as the release in use stores it. Release 7 has one for all causes.
-    pub(super) fn stored_doubt(&self, doubt: Doubt) -> Doubt {
-        if self.has(Addition::LaterNews) {
-            doubt
-        } else {
-            Doubt::AttemptNotOpen
-        }
-    }
-
     /// Puts the invoice into REVIEW until an operator has answered about this entry, unless the
     /// ledger asks about it already.
     pub(super) fn question_payment(

@@ -277,12 +277,7 @@ impl Ledger {
         next: NextAttempt,
         proven: bool,
     ) {
-        // Before release 8, only the failure of a pending payment came here.
-        let which = if self.has(Addition::LaterNews) {
-            "the"
-        } else {
-            "the pending"
-        };
+        let which = self.failed_payment_article();
         let reason = Detail::new(&format!("{which} payment {payment} has failed")).ok();
         let number = invoice.attempt_of(payment);
         let changed = invoice.change();

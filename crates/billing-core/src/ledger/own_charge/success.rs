@@ -57,13 +57,7 @@ impl Ledger {
             record.currency = currency;
             record.at = report.at;
             let guess = (amount.is_none() && is_guess).then_some(Doubt::OtherSum);
-            let doubt = if self.has(Addition::GuessedAmounts) {
-                guess.or(doubt)
-            } else {
-                // Release 7 relied on the question about the overpayment.
-                let is_overpaid = implied.is_some() && invoice.balance().due == 0;
-                doubt.or(guess.filter(|_| !is_overpaid))
-            };
+            let doubt = self.doubt_with_guess(invoice, implied, guess, doubt);
             let mut posting = self.posting(&record);
             // The payment is from before billingd, and must not count in the month of its refund.
             let is_old = report.is_implied && !invoice.has_had_own_attempt();

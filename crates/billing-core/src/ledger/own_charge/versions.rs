@@ -6,7 +6,6 @@ use crate::debt::Owner;
 use crate::ids::{FencingToken, InvoiceId, Priority};
 use crate::journal::Origin;
 use crate::ledger::Ledger;
-use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::own_charge::{OwnChargeState, OwnDebt};
@@ -20,10 +19,9 @@ impl Ledger {
     /// possible now.
     pub(super) fn raise_version(&mut self, begin: &BeginOwnCharge, number: u64) {
         self.with_existing_invoice(&begin.invoice, |ledger, invoice| {
-            let next_debt = Some(debt_of(begin));
-            if next_debt != invoice.debt() || invoice.next_debt().is_some() {
-                ledger.follow_one_sum(invoice);
-            }
+            let debt = debt_of(begin);
+            ledger.convert_for_version(invoice, &debt);
+            let next_debt = Some(debt);
             let is_accepted = invoice
                 .extension
                 .version
@@ -128,29 +126,11 @@ impl Ledger {
         } else {
             ("customer_id", expected.customer.to_string())
         };
-        let has_versions = self.has(Addition::OwnPayments);
-        let way = match invoice.phase {
-            Phase::Paid if self.has(Addition::OneSum) => {
-                "It is paid. If the invoice has changed, state a higher version"
-            }
-            Phase::Paid => "It is paid, so charge only a further debt, under an id of its own",
-            Phase::Cancelled => "It is cancelled",
-            _ if has_versions && invoice.has_own_charges() => {
-                "If the invoice has changed, state a higher version, or correct it under the same id \
-                 with `billingctl invoice submit --correct-attempted`"
-            }
-            _ if field == "customer_id" => {
-                "If another customer owes it, correct it under the same id with StateDebts"
-            }
-            Phase::Ready | Phase::Failed | Phase::Review(_) => {
-                "If the invoice has changed, correct it under the same id with `billingctl invoice \
-                 submit --correct-attempted` or StateDebts"
-            }
-        };
+        let way = self
+            .former_way_to_correct(invoice, field)
+            .unwrap_or_else(|| way_to_correct(invoice, field));
         let mut bound = format!("{recorded}, as recorded for invoice {}. {way}", invoice.id);
-        if !has_versions {
-            return Err(invalid(field, bound));
-        }
+        self.refuse_without_state(field, &bound)?;
         let state = self.own_state(invoice, false);
         match &state {
             OwnChargeState::Paid {
@@ -168,6 +148,29 @@ impl Ledger {
     }
 }
 
+/// Tells the caller of a refused Begin how to correct this field of the debt.
+fn way_to_correct(invoice: &Invoice, field: &str) -> &'static str {
+    match invoice.phase {
+        Phase::Paid => "It is paid. If the invoice has changed, state a higher version",
+        Phase::Cancelled => "It is cancelled",
+        _ if invoice.has_own_charges() => {
+            "If the invoice has changed, state a higher version, or correct it under the same id \
+             with `billingctl invoice submit --correct-attempted`"
+        }
+        Phase::Ready | Phase::Failed | Phase::Review(_) => way_without_version(field),
+    }
+}
+
+/// As [`way_to_correct`], for an unsettled invoice that no version corrects.
+pub(crate) fn way_without_version(field: &str) -> &'static str {
+    if field == "customer_id" {
+        "If another customer owes it, correct it under the same id with StateDebts"
+    } else {
+        "If the invoice has changed, correct it under the same id with `billingctl invoice submit \
+         --correct-attempted` or StateDebts"
+    }
+}
+
 /// How the debt of a Begin stands to the invoice.
 pub(super) enum Standing {
     /// It is the debt of the highest version, or the recorded one.
@@ -182,7 +185,7 @@ pub(super) enum Standing {
 
 impl Invoice {
     /// Returns the recorded debt, if one is stated.
-    pub(super) fn debt(&self) -> Option<OwnDebt> {
+    pub(crate) fn debt(&self) -> Option<OwnDebt> {
         self.submission.as_ref().map(|debt| OwnDebt {
             customer: debt.customer.clone(),
             total: debt.amount,
@@ -257,11 +260,12 @@ impl Invoice {
     /// question comes after all others: see [`Invoice::awaits_payment_for_version`].
     pub(crate) fn asks_about_version(&self) -> bool {
         self.next_debt().is_some()
+            && !self.defers_version_question()
             && match self.phase {
                 Phase::Paid => !self.is_version_accepted() && rule!(PaidInvoiceChangeIsListed),
                 Phase::Ready | Phase::Failed => !self.may_be_charged(),
                 Phase::Cancelled => !self.is_cancelled(),
-                Phase::Review(_) => !self.is_version_accepted() && self.has_one_sum(),
+                Phase::Review(_) => !self.is_version_accepted(),
             }
     }
 

@@ -15,12 +15,31 @@ use crate::money::Money;
 use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
 
+/// What an operator's "charged" does for a payment that counts already.
+enum Confirmation {
+    /// The merchant keeps this much of the excess.
+    Keep(u64),
+    /// The merchant gives up this open sum.
+    GiveUp(u64),
+    /// The question about the payment ends, and no sum changes.
+    EndQuestion,
+    Nothing,
+}
+
+/// What an operator's "charged" has just done. The same command may then be its repeat.
+#[derive(Clone, Copy)]
+enum LastReport {
+    Recorded,
+    Confirmed,
+}
+
 impl Ledger {
     /// Records what the invoice's cancellation gives up: all that is open.
     pub(crate) fn give_up_with_cancellation(&mut self, invoice: &mut InvoiceHandle) {
-        if invoice.lacks_waiver() && !self.context.act.may_be_repeat {
+        if !self.context.act.may_be_repeat
+            && let Some(account) = invoice.account_lacking_waiver()
+        {
             // While a refund is in question, the merchant gives up only the least open sum.
-            let account = invoice.account();
             let unclear = account.purposes.most.total() - account.purposes.least.total();
             let open = account.sums.uncollected() + account.balance.gap;
             let amount = open.saturating_sub(unclear).cast_signed();
@@ -106,12 +125,8 @@ impl Ledger {
         invoice.status_reply()
     }
 
-    /// Takes an operator's "charged" for a payment that counts already. For a payment in question, that
-    /// ends the question, and changes no sum. For any other, it gives up the open sum, or keeps the
-    /// excess.
-    ///
-    /// Right after that word has recorded or confirmed the payment, it may be its own repeat. It then
-    /// gives nothing up, and keeps money only if the act is confirmed or has a version.
+    /// Takes an operator's "charged" for a payment that counts already. A command that may be a
+    /// repeat keeps money only if the act is confirmed or has a version.
     pub(crate) fn confirm_own_payment(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -119,43 +134,28 @@ impl Ledger {
         payment: &Line,
     ) -> Result<(), Rejection> {
         let id = payment.id();
-        let question = account.question_about(id);
-        let asks_other = !account.questions.is_empty()
-            || account.rule_change.is_some()
-            || invoice.share_question().is_some();
-        if invoice.unresolved_attempt().is_some() || (question.is_none() && asks_other) {
-            return Ok(());
-        }
-        let confirmed = FactKind::Confirmed { entry: id.clone() };
-        let may_be_repeat = invoice.ends_with_word_about(id);
-        let kept = account.may_keep(payment);
-        if kept > 0 {
-            if may_be_repeat && !self.context.act.confirmed && !self.context.act.has_version {
+        let last_report = invoice.last_report_of(id);
+        let is_deliberate = self.context.act.confirmed || self.context.act.has_version;
+        match invoice.confirmation_of(account, payment, last_report) {
+            Confirmation::Keep(_) if last_report.is_some() && !is_deliberate => {
                 let bound = "set: this payment is confirmed already, and a second confirmation \
                              keeps the money that is too much";
                 return Err(invalid("confirmed", bound));
             }
-            // A hidden part of the waivers would otherwise replace the money that the merchant keeps.
-            let shown = account.sums.own.map_or(0, |own| own.given_up);
-            let hidden = (account.book.waived() - shown).max(0);
-            self.waive(invoice, account, -kept.cast_signed() - hidden, Some(id));
-            return Ok(());
-        }
-        let open = account.sums.uncollected();
-        let ends_review = match question {
-            // These have other answers.
-            Some(Question::PaidBeforeCancellation | Question::Short) => false,
-            Some(_) => true,
-            // A review without a question waits for this word.
-            None => matches!(invoice.phase, Phase::Review(_)) && !invoice.needs_review(),
-        };
-        let is_confirmed = invoice.journal().last().map(|fact| &fact.kind) == Some(&confirmed);
-        if question.is_none() && open > 0 && !may_be_repeat {
-            self.waive(invoice, account, open.cast_signed(), None);
-        } else if ends_review && !is_confirmed {
-            self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
-                ledger.append_fact(invoice, confirmed);
-            });
+            Confirmation::Keep(kept) => {
+                // A hidden part of the waivers would otherwise replace the money that the merchant
+                // keeps.
+                let shown = account.sums.own.map_or(0, |own| own.given_up);
+                let hidden = (account.book.waived() - shown).max(0);
+                self.waive(invoice, account, -kept.cast_signed() - hidden, Some(id));
+            }
+            Confirmation::GiveUp(open) => self.waive(invoice, account, open.cast_signed(), None),
+            Confirmation::EndQuestion => {
+                self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
+                    ledger.append_fact(invoice, FactKind::Confirmed { entry: id.clone() });
+                });
+            }
+            Confirmation::Nothing => {}
         }
         Ok(())
     }
@@ -237,24 +237,50 @@ impl Account {
 }
 
 impl Invoice {
-    /// Whether the newest change of the journal is an operator's "charged" for this payment.
-    fn ends_with_word_about(&self, id: &Reference) -> bool {
+    /// Decides what an operator's "charged" does for a payment that counts already. It answers the
+    /// question about that payment. If the invoice has no question, it decides about the sum.
+    fn confirmation_of(
+        &self,
+        account: &Account,
+        payment: &Line,
+        last_report: Option<LastReport>,
+    ) -> Confirmation {
+        let question = account.question_about(payment.id());
+        let has_question = !account.questions.is_empty()
+            || account.rule_change.is_some()
+            || self.share_question().is_some();
+        let kept = account.may_keep(payment);
+        let open = account.sums.uncollected();
+        // A review without a question waits for this command.
+        let is_awaited = matches!(self.phase, Phase::Review(_)) && !self.needs_review();
+        match (question, last_report) {
+            _ if self.unresolved_attempt().is_some() => Confirmation::Nothing,
+            (None, _) if has_question => Confirmation::Nothing,
+            _ if kept > 0 => Confirmation::Keep(kept),
+            (_, Some(LastReport::Confirmed)) => Confirmation::Nothing,
+            // These have other answers.
+            (Some(Question::PaidBeforeCancellation | Question::Short), _) => Confirmation::Nothing,
+            (Some(_), _) => Confirmation::EndQuestion,
+            (None, None) if open > 0 => Confirmation::GiveUp(open),
+            (None, _) if is_awaited => Confirmation::EndQuestion,
+            (None, _) => Confirmation::Nothing,
+        }
+    }
+
+    /// Returns the newest change of the journal, if that is an operator's "charged" for this payment.
+    fn last_report_of(&self, id: &Reference) -> Option<LastReport> {
         let journal = self.journal();
         // The facts that come with an entry.
         let is_remark =
             |fact: &&Fact| matches!(fact.kind, FactKind::Debit { .. } | FactKind::Dated { .. });
-        journal
-            .iter()
-            .rfind(|fact| !is_remark(fact))
-            .is_some_and(|fact| match &fact.kind {
-                FactKind::Confirmed { entry } => entry == id,
-                FactKind::Entry(posting) => {
-                    posting.id == *id
-                        && posting.kind == EntryKind::Payment
-                        && fact.origin == Origin::Operator
-                }
-                _ => false,
-            })
+        let fact = journal.iter().rfind(|fact| !is_remark(fact))?;
+        match &fact.kind {
+            FactKind::Confirmed { entry } if entry == id => Some(LastReport::Confirmed),
+            FactKind::Entry(posting) if posting.id == *id && posting.kind == EntryKind::Payment => {
+                (fact.origin == Origin::Operator).then_some(LastReport::Recorded)
+            }
+            _ => None,
+        }
     }
 
     /// Whether a person has made the invoice due after it was paid or cancelled, also by an undo.
@@ -265,18 +291,29 @@ impl Invoice {
         (was_cancelled || was_requeued) && !self.is_cancelled()
     }
 
-    /// Whether the invoice is cancelled, and no waiver says what that gives up.
-    fn lacks_waiver(&self) -> bool {
-        if !self.has_one_sum() {
-            return false;
+    /// Returns the account if the invoice is cancelled, and no waiver says what that gives up.
+    fn account_lacking_waiver(&self) -> Option<Account> {
+        // Each payment comes here, so the ledger builds no account for an invoice without such a fact.
+        let cancels = |fact: &Fact| {
+            matches!(
+                fact.kind,
+                FactKind::Cancelled { .. } | FactKind::VoidRowDecided(_)
+            )
+        };
+        if !self.has_one_sum() || !self.journal().iter().any(cancels) {
+            return None;
         }
-        let book = self.account().book;
-        let mut waivers = book.standing_waivers();
-        book.cancellation.is_some() && !waivers.any(|line| line.waiver.is_of_cancellation)
+        let account = self.account();
+        let book = &account.book;
+        let has_waiver = book
+            .standing_waivers()
+            .any(|line| line.waiver.is_of_cancellation);
+        (book.cancellation.is_some() && !has_waiver).then_some(account)
     }
 
     /// Whether the cancellation may be a late repeat, which an operator's cancellation confirms.
     pub(crate) fn asks_about_cancellation(&self) -> bool {
-        self.lacks_waiver() && self.account().sums.uncollected() > 0
+        self.account_lacking_waiver()
+            .is_some_and(|account| account.sums.uncollected() > 0)
     }
 }
