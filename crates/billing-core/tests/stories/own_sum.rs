@@ -559,3 +559,39 @@ fn a_repeat_of_the_answer_about_another_customer_gives_nothing_up() {
     ",
     );
 }
+
+
+#[test]
+fn an_answer_about_a_refund_ends_when_a_transfer_is_corrected() {
+    check_paid(
+        "
+         3d  op records transfer T1 of 10 on inv dated 2d => REVIEW
+             alarm: inv T1: charged a second time
+         4d  web tells inv P1 refunded F1 of 30           => needs a person: REVIEW; total 49
+         4d  op explains F1 on inv as return              => PAID
+         5d  op amends T1 on inv to 30                    => REVIEW
+             alarm: inv T1: charged with another sum than invoiced
+         5d  step of inv                                  => ExplainRefund 20, F1
+         6d  op explains F1 on inv as return              => PAID
+         6d  sum of inv                                   => finished, open 0
+    ",
+    );
+}
+
+#[test]
+fn the_upgrade_does_not_ask_again_about_a_refund_before_an_accepted_discount() {
+    check(
+        "
+        from release 7 until 7
+         0s  ana asks inv of 49 version 1             => L.1.inv of 49 within 60000 ms, token 1
+         0s  ana finishes inv/1 charged id P1 of 54 token 1 => needs a person: REVIEW; total 49
+             alarm: inv P1: charged with another sum than invoiced
+         1d  op resolves inv/1 charged P1             => PAID
+         2d  web tells inv P1 refunded F1 of 9 dated 47h => paid by P1; total 49
+         3d  ben asks inv of 40 version 2             => paid by P1; total 49
+         3d  op resolves inv/1 charged P1             => PAID
+         4d  op upgrades to 8                         => done
+         4d  case of inv                              => finished
+    ",
+    );
+}
