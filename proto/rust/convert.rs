@@ -39,7 +39,7 @@ pub fn wall_time(time: &Timestamp, field: &'static str) -> Result<WallTime, OutO
 }
 
 /// Returns the value as a string. On the wire, an empty string stands for no value.
-pub(crate) fn text_or_empty(value: Option<&impl ToString>) -> String {
+pub fn text_or_empty(value: Option<&impl ToString>) -> String {
     value.map(ToString::to_string).unwrap_or_default()
 }
 
@@ -97,7 +97,7 @@ wire_enums! {
         Question OpenDispute RepeatDiffers MoneyReturned Failed NoMethod UnknownCustomer MethodBlocked
         AccountRefused OtherAccount Held Stalled NoWorker ChargesPaused ApplicationSilent
         ReconcileFinding RefundFailed PendingPayment InvoiceChanged NoPaymentFound LateReturn
-        UnrecordedNews
+        UnrecordedNews BeginRefused
     }
     UnpaidCause = v1::UnpaidCause {
         Declined LackOfFunds AuthenticationNeeded MethodCondemned AmountRefused RequestRefused

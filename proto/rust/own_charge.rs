@@ -6,13 +6,16 @@ use billing_types::limits::{
     EVIDENCE_BYTES_MAX, KEY_RETENTION_MS_MAX, OWN_IN_FLIGHT_MS, OWN_NOT_SENT_WAIT_MS,
     OWN_SEND_WINDOW_MS, PENDING_MS_MAX, TEXT_BYTES_MAX,
 };
+use billing_types::own_charge::OwnDebt;
 use billing_types::own_payment::ReturnDates;
+use billing_types::refused_begin::{BeginRefusal, RefusedBegins};
 use billing_types::{
-    BeginOwnAttempt, BeginOwnCharge, Command, Currency, CustomerId, DeclineCode, Detail, Evidence,
-    FencingToken, FinishOwnCharge, HolderId, IdempotencyKey, InFlightMs, InvoiceId, OutOfBounds,
-    OwnCaller, OwnChargeState, OwnChargeView, OwnLease, OwnOutcome, OwnPayment, OwnPending,
-    OwnPermission, OwnRetry, OwnTimes, PaymentStatus, Reference, RequestId, RetryInMs, TimeRange,
-    TtlMs, UnrecordedNews, ValidForMs, fit_line,
+    Admission, BeginAtProvider, BeginOwnAttempt, BeginOwnCharge, Command, Currency, CustomerId,
+    DeclineCode, Detail, Evidence, FencingToken, FinishOwnCharge, HolderId, IdempotencyKey,
+    InFlightMs, InvoiceId, OutOfBounds, OwnCaller, OwnChargeState, OwnChargeView, OwnLease,
+    OwnOutcome, OwnPayment, OwnPending, OwnPermission, OwnRetry, OwnTimes, PaymentStatus,
+    ProviderId, Reference, RequestId, RetryInMs, TimeRange, TtlMs, UnrecordedNews, ValidForMs,
+    fit_line,
 };
 
 use crate::convert::{
@@ -38,11 +41,19 @@ pub fn begin_command(request: &v1::BeginRequest) -> Result<Command, OutOfBounds>
         return Err(OutOfBounds::new("in_flight_ms", bound));
     }
     let begin = BeginOwnCharge::try_from(request)?;
-    Ok(if caller == OwnCaller::default() {
-        Command::BeginOwnCharge(Box::new(begin))
-    } else {
-        Command::BeginOwnAttempt(Box::new(BeginOwnAttempt { begin, caller }))
-    })
+    Ok(
+        if let Some(provider) = value_or_none(&request.provider, ProviderId::new)? {
+            Command::BeginAtProvider(Box::new(BeginAtProvider {
+                attempt: BeginOwnAttempt { begin, caller },
+                provider,
+                admission: Admission::Open,
+            }))
+        } else if caller == OwnCaller::default() {
+            Command::BeginOwnCharge(Box::new(begin))
+        } else {
+            Command::BeginOwnAttempt(Box::new(BeginOwnAttempt { begin, caller }))
+        },
+    )
 }
 
 /// Returns the command of a Finish.
@@ -270,6 +281,10 @@ impl From<OwnChargeState> for v1::ChargeState {
             OwnChargeState::NeedsPerson { .. } => with(ChargeReason::NeedsPerson),
             OwnChargeState::Cancelled => with(ChargeReason::Cancelled),
             OwnChargeState::Paused(_) => with(ChargeReason::Paused),
+            OwnChargeState::Withheld { wait_ms, .. } => Self {
+                wait_ms,
+                ..with(ChargeReason::Paused)
+            },
             OwnChargeState::OtherAmount { due } => Self {
                 due_minor: i64::try_from(due).unwrap_or(i64::MAX),
                 ..with(ChargeReason::OtherAmount)
@@ -373,12 +388,34 @@ impl From<&OwnChargeView> for v1::OwnCharge {
             assumed_dates: assumed_dates.collect(),
             return_dates: view.return_dates.iter().map(return_dates).collect(),
             sum: view.sum.map(Into::into),
-            next_debt: view.next_debt.as_ref().map(|debt| v1::NextDebt {
-                customer_id: debt.customer.to_string(),
-                total_minor: amount_to_wire(debt.total),
-                currency: debt.currency.to_string(),
-            }),
+            next_debt: view.next_debt.as_ref().map(stated_debt),
+            refused_begin: view.refused_begins.as_ref().map(refused_begin),
         }
+    }
+}
+
+fn stated_debt(debt: &OwnDebt) -> v1::NextDebt {
+    v1::NextDebt {
+        customer_id: debt.customer.to_string(),
+        total_minor: amount_to_wire(debt.total),
+        currency: debt.currency.to_string(),
+    }
+}
+
+fn refused_begin(refused: &RefusedBegins) -> v1::RefusedBegin {
+    use v1::refused_begin::Stated;
+    let (stated, highest_version) = match &refused.cause {
+        BeginRefusal::OtherAmount(amount) => {
+            (Some(Stated::AmountMinor(amount_to_wire(*amount))), 0)
+        }
+        BeginRefusal::Outdated { version, highest } => (Some(Stated::Version(*version)), *highest),
+        BeginRefusal::OtherDebt(debt) => (Some(Stated::Debt(stated_debt(debt))), 0),
+        BeginRefusal::Paused => (None, 0),
+    };
+    v1::RefusedBegin {
+        since: Some(timestamp(refused.since)),
+        stated,
+        highest_version,
     }
 }
 

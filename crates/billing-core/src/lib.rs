@@ -8,6 +8,7 @@ pub mod fuzz;
 mod key_set;
 pub mod ledger;
 pub mod payment_check;
+pub mod providers;
 mod recent;
 pub mod reply;
 

@@ -122,7 +122,7 @@ fn words(reason: PersonReason) -> Words {
         PersonReason::Stalled => Words {
             label: "Stalled",
             sentence: "A problem or an unfinished payment has held the invoice up for too long.",
-            for_clerk: "Ask your operator to find the cause. Do not ask the customer to pay again.",
+            for_clerk: "Open each invoice, and follow its advice before you turn to the customer.",
             for_operator: "find the cause in the invoice's reason and the log of the program that \
                            charges it, and remove it; do not charge the customer by hand",
         },
@@ -213,6 +213,12 @@ fn words(reason: PersonReason) -> Words {
                         the news as checked. Until then, refund nothing.",
             for_operator: "compare the invoice with your provider, and follow billingctl invoice \
                            explain; until then, refund nothing",
+        },
+        PersonReason::BeginRefused => Words {
+            label: "Calls are refused",
+            sentence: "Your application asks for the charge, but billingd keeps refusing it.",
+            for_clerk: "Open each invoice, which shows why, and what the application has stated.",
+            for_operator: "see why, and what the application has stated: billingctl invoice explain",
         },
         _ => Words {
             label: "Other reason",
@@ -423,7 +429,11 @@ pub fn case_sentence(
         }
         CollectionCase::Scheduled | CollectionCase::AwaitsApplication => next_charge(),
         CollectionCase::NeedsPerson => {
-            let sentence = reason_sentence(audience, state.person_reason()?);
+            let sentence = if state.is_stalled_without_charge() {
+                "Its application has got no charge through for a day or more, and none is open."
+            } else {
+                reason_sentence(audience, state.person_reason()?)
+            };
             let restart = if state.awaits_new_method() {
                 " billingd tries again by itself once the customer has another payment method."
             } else {
@@ -482,6 +492,9 @@ fn clerk_step(state: &InvoiceFacts, reason: PersonReason) -> Option<&'static str
         PersonReason::ReconcileFinding => return None,
         _ if !state.is_submitted() => {
             "No invoice was submitted under this id. Ask your operator which program uses it."
+        }
+        PersonReason::Stalled => {
+            "Ask your operator to find the cause. Do not ask the customer to pay again."
         }
         PersonReason::OpenDispute if state.has_only_inquiries() => {
             "Answer the inquiry at the provider before its deadline. If all of that payment should \

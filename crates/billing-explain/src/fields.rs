@@ -208,6 +208,7 @@ impl From<&v1::OwnCharge> for Json {
             pending: own.pending.clone(), doubted: own.doubted.clone(), lost: own.lost.clone(),
             next_debt: own.next_debt.clone(), questions: own.questions.clone(),
             joined: own.joined.clone(), unrecorded: own.unrecorded.clone(), sum: own.sum.as_ref(),
+            refused_begin: own.refused_begin.as_ref(),
         }
     }
 }

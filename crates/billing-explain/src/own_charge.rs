@@ -41,6 +41,15 @@ impl InvoiceFacts {
         self.open_attempt.is_some() && self.own_charge().is_some_and(|own| own.has_look_up)
     }
 
+    /// Whether the invoice is listed as stalled, although no request can charge it now. Its
+    /// application has reported "not sent", or a search has found no payment.
+    pub(crate) fn is_stalled_without_charge(&self) -> bool {
+        self.has_own_charges()
+            && self.person_reason() == Some(PersonReason::Stalled)
+            && self.open_attempt.is_none()
+            && !self.is_leased
+    }
+
     /// Returns the reference of the open attempt, if the provider has got that in place of its key.
     pub fn sent_reference(&self) -> Option<&str> {
         let own = self.own_charge().filter(|own| own.sends_reference)?;
@@ -94,6 +103,7 @@ pub(crate) fn need(
              about it; it stays cancelled"
                 .to_owned()
         }
+        (PersonReason::BeginRefused, _) => crate::refused_begin::step(audience, state)?,
         (PersonReason::UnrecordedNews, Audience::Operator) => advice_for(state),
         (PersonReason::RefundFailed, Audience::Clerk) => {
             "See whether another refund or a return has given the customer that money. If not, and \
@@ -110,12 +120,28 @@ pub(crate) fn need(
                 .to_owned()
         }
         (PersonReason::MoneyReturned, Audience::Clerk) => {
-            "First look at your provider, which may present a debit again by itself. If you \
-             have won the dispute, say that the return is reversed. If your provider is \
-             collecting or has collected money that does not count here, mark that payment as \
-             still running, and read the new advice. Otherwise retry only if the amount is still \
-             owed, and the customer agrees."
-                .to_owned()
+            let step = "First look at your provider, which may present a debit again by itself. If \
+                        you have won the dispute, say that the return is reversed. If your provider \
+                        is collecting or has collected money that does not count here, mark that \
+                        payment as still running, and read the new advice. Otherwise retry only if \
+                        the amount is still owed, and the customer agrees.";
+            match doubled_return(state) {
+                Some(doubt) => format!("Note that {doubt}. {step}"),
+                None => step.to_owned(),
+            }
+        }
+        (PersonReason::Stalled, Audience::Clerk) if state.is_stalled_without_charge() => {
+            let lead = if state.reason.is_empty() {
+                ""
+            } else {
+                "If the customer can remove the cause, as with a missing card, ask the customer for \
+                 that or for a transfer. "
+            };
+            format!(
+                "{lead}Your application may charge it whenever it next asks, without a retry, so \
+                 defer the charge while you wait for a transfer. If it stays on the list, have the \
+                 application's log checked."
+            )
         }
         (PersonReason::Failed, Audience::Clerk) => {
             "Ask the customer for a transfer, or for another payment method. Retry once your \
@@ -222,8 +248,8 @@ pub(crate) fn operator_steps(state: &InvoiceFacts, reason: PersonReason) -> Opti
         PersonReason::ApplicationSilent => (
             None,
             vec![
-                "let the application call charge_once for it, and read its log if it does so \
-                 already: billingd refuses another total without a higher version"
+                "let the application call charge_once for it, and read its log if it should \
+                 have done so"
                     .to_owned(),
                 other_way,
                 give_up,
@@ -232,9 +258,34 @@ pub(crate) fn operator_steps(state: &InvoiceFacts, reason: PersonReason) -> Opti
         PersonReason::Stalled if !state.is_leased => return Some(stalled(state)),
         _ => return None,
     };
+    let doubt = doubled_return(state).filter(|_| reason == PersonReason::MoneyReturned);
     Some(Advice {
-        background: background.map(str::to_owned),
+        background: background.map(|background| match doubt {
+            Some(doubt) => format!("{doubt}; {background}"),
+            None => background.to_owned(),
+        }),
         choices,
+    })
+}
+
+/// Warns of a typed return beside a reported one of the same payment, in lower case and without a
+/// full stop. The ledger asks only about equal amounts. So a typed 30 and a reported 35 leave 65
+/// open, although they may be one return with a typing error or a fee.
+fn doubled_return(state: &InvoiceFacts) -> Option<String> {
+    let returns = || {
+        let all = state.money_back();
+        all.filter(|back| back.kind == EntryKind::Dispute)
+    };
+    returns().filter(|back| back.is_typed).find_map(|typed| {
+        let reported = returns().find(|other| {
+            !other.is_typed && other.payment == typed.payment && other.amount != typed.amount
+        })?;
+        Some(format!(
+            "a person has typed the return {}, and the provider has reported {}; both count, so if \
+             the provider shows only one return, undo the typed one before any retry",
+            in_quotes(typed.id.as_str()),
+            in_quotes(reported.id.as_str())
+        ))
     })
 }
 
@@ -302,12 +353,21 @@ fn changed(state: &InvoiceFacts) -> Option<String> {
 
 fn stalled(state: &InvoiceFacts) -> Advice {
     let Some(attempt) = &state.open_attempt else {
-        let only = "its application has got no charge through for a day: find the cause in the \
-                    invoice's reason and the application's log, and let it call charge_once again; \
-                    do not charge the customer by hand";
+        let cause = match state.reason.as_str() {
+            "" => String::new(),
+            reason => format!(
+                "the last known cause is {}; if the customer can remove it, as with a missing \
+                 card, ask the customer; ",
+                in_quotes(reason)
+            ),
+        };
+        let only = format!(
+            "{cause}let the application call charge_once again, which needs no retry, and read its \
+             log if no charge gets through; do not charge the customer by hand"
+        );
         return Advice {
             background: None,
-            choices: vec![only.to_owned()],
+            choices: vec![only],
         };
     };
     let call = if state.awaits_look_up() {

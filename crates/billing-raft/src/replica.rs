@@ -4,7 +4,9 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use billing_core::providers::Providers;
 use billing_core::{ClusterTime, Ledger};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::clock::LeaderClock;
@@ -144,6 +146,8 @@ pub struct Replica {
     pub clock: LeaderClock,
     /// Notified after each log entry while the ledger has unchecked payments.
     pub payments_to_check: Notify,
+    /// Not replicated. Lock it after the state.
+    pub providers: Mutex<Providers>,
     fail_stop: FailStop,
 }
 
@@ -155,6 +159,7 @@ impl Replica {
             waiters: Waiters::default(),
             clock,
             payments_to_check: Notify::new(),
+            providers: Mutex::default(),
             fail_stop,
         }
     }

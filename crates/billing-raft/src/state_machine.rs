@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
-use billing_core::Ledger;
+use billing_core::providers::AppliedEntry;
+use billing_core::{Applied, Ledger};
 use billing_store::{LogDisk, SnapshotId, SnapshotStore, StoreError};
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
@@ -24,7 +25,7 @@ use super::replica::{AppliedState, Replica};
 use super::snapshot::{self, Snapshot, SnapshotDescription, SnapshotFile};
 use super::snapshot_schedule::{SnapshotSchedule, nothing_written};
 use super::transfers::Transfers;
-use super::types::{BatchResults, Entry, LogId, Membership, SnapshotMeta, TypeConfig};
+use super::types::{Batch, BatchResults, Entry, LogId, Membership, SnapshotMeta, TypeConfig};
 
 /// A shorter log is replayed within a second.
 const PROGRESS_LOG_BYTES_MIN: u64 = 1024 * 1024;
@@ -163,6 +164,18 @@ impl StateMachine {
         Ok(())
     }
 
+    fn observe_providers(&self, ledger: &Ledger, batch: &Batch, applied: &Applied, is_own: bool) {
+        let entry = AppliedEntry {
+            now: ledger.now(),
+            wall: batch.stamp.wall,
+            is_own,
+        };
+        let mut providers = self.replica.providers.lock();
+        for ((_, command), result) in batch.commands.iter().zip(&applied.results) {
+            providers.observe(command, result, entry);
+        }
+    }
+
     /// Applies one entry, queues the records that it archives, and answers the callers that wait
     /// for a lease. Logs each payment that the ledger did not expect (`alarms`), and each attempt
     /// that it should not have begun (`failed_self_checks`). `is_own`: this process has proposed
@@ -209,6 +222,7 @@ impl StateMachine {
                         state.expired_leases +=
                             expiries::count(&state.ledger, &applied.archived_audit, audit_before);
                     }
+                    self.observe_providers(&state.ledger, batch, &applied, is_own);
                     answers = applied.answers;
                     self.archivist.follow_release(&state.ledger);
                     self.archivist

@@ -2,11 +2,14 @@
 //! metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use billing_core::limits::{CUSTOMER_AWAITED_MS, PAGE_MAX};
 use billing_core::{Currency, InvoiceId, Ledger, PersonReason, Unfinished, WallTime};
 use billing_proto::convert::{WireEnum, timestamp};
 use billing_proto::v1;
+
+use crate::node::Node;
 
 /// The invoices that a group names.
 const OLDEST_MAX: usize = 5;
@@ -37,6 +40,25 @@ pub(crate) async fn groups(ledger: &Ledger, now: WallTime) -> Vec<v1::Collection
         .into_iter()
         .map(|((case, reason), group)| group.into_wire(case, reason))
         .collect()
+}
+
+/// Adds what this node knows of the providers, and of the applications' calls.
+pub(crate) fn add_own_charges(report: &mut v1::GetCollectionReportResponse, node: &Node) {
+    let own = node.own_charges();
+    let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
+    report.last_call_at = own.last_begin_at.map(timestamp);
+    report.silent_ms = millis(own.silent);
+    report.silence_max_ms = own.silence_max.map_or(0, millis);
+    for (name, health) in own.providers {
+        let mut provider = v1::ProviderHealth::default();
+        provider.provider = name.map(|name| name.to_string()).unwrap_or_default();
+        provider.withheld_since = health.withheld_since.map(timestamp);
+        provider.unknown_in_a_row = health.unknown_in_a_row;
+        provider.recent_charges = health.recent_charges as u64;
+        provider.recent_failures = health.recent_failures as u64;
+        provider.is_failing = health.is_failing();
+        report.providers.push(provider);
+    }
 }
 
 impl<'a> Group<'a> {

@@ -153,6 +153,7 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
             Some(megabytes) => Some(megabytes * 1_000_000),
             None => memory::default_max(),
         },
+        silence_max: settings.silence_max,
         ..NodeConfig::new(settings.node_id, members)
     };
     // Reading a large snapshot takes a while. Nothing was changed if a signal comes meanwhile.

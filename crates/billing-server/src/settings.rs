@@ -129,6 +129,12 @@ pub struct Settings {
           value_parser = value_parser!(u64).range(64..=16_000_000))]
     pub memory_max: Option<u64>,
 
+    /// The longest time without a call of charge_once that is normal for your application, such as
+    /// 26h or 32d. After it, an alert, the doctor and the web UI say that it is silent
+    #[arg(long, value_name = "DURATION", env = "BILLINGD_SILENCE_MAX",
+          value_parser = duration(Duration::from_secs(1), SILENCE_MAX))]
+    pub silence_max: Option<Duration>,
+
     /// Threads that serve calls, up to 64. On two cores, more than one is slower
     #[arg(long, value_name = "THREADS", env = "BILLINGD_WORKER_THREADS", default_value = "1",
           value_parser = value_parser!(u32).range(1..=64))]
@@ -168,6 +174,8 @@ pub struct AccessSettings {
 
 /// A cluster that waits longer than this for a new leader looks dead to its clients.
 const ELECTION_TIMEOUT_MAX: Duration = Duration::from_secs(600);
+/// Longer than a yearly run needs.
+const SILENCE_MAX: Duration = Duration::from_secs(400 * 86_400);
 /// The default of `--leader-timeout`.
 pub const LEADER_TIMEOUT: Duration = Duration::from_millis(300);
 /// The default of `--election-timeout-max`.

@@ -86,10 +86,12 @@ pub enum PersonReason {
     LateReturn,
     /// The ledger could not record a return, a refund or a reversal.
     UnrecordedNews,
+    /// Its application calls, and Begin keeps refusing: see [`crate::refused_begin`].
+    BeginRefused,
 }
 
 impl PersonReason {
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 23] = [
         Self::Question,
         Self::OpenDispute,
         Self::RepeatDiffers,
@@ -112,6 +114,7 @@ impl PersonReason {
         Self::NoPaymentFound,
         Self::LateReturn,
         Self::UnrecordedNews,
+        Self::BeginRefused,
     ];
 
     /// Returns the reason's name in the audit log, JSON, flags and metrics. It never changes.
@@ -140,6 +143,7 @@ impl PersonReason {
             Self::NoPaymentFound => "no_payment_found",
             Self::LateReturn => "late_return",
             Self::UnrecordedNews => "unrecorded_news",
+            Self::BeginRefused => "begin_refused",
         }
     }
 

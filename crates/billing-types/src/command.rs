@@ -39,8 +39,8 @@ pub use orders::{
     ReportRepeat, RequestAmount, RequestCharge, UNKNOWN_CUSTOMER,
 };
 pub use own_charge::{
-    BeginOwnAttempt, BeginOwnCharge, FinishOwnCharge, OwnCaller, OwnLease, OwnOutcome, OwnPayment,
-    OwnPending, OwnRetry, OwnTimes,
+    Admission, BeginAtProvider, BeginOwnAttempt, BeginOwnCharge, FinishOwnCharge, OwnCaller,
+    OwnLease, OwnOutcome, OwnPayment, OwnPending, OwnRetry, OwnTimes,
 };
 pub use own_invoice::{ChangeOwnInvoice, OwnChange, OwnEntry};
 pub use own_payment::{
@@ -172,6 +172,7 @@ pub enum Command {
     ReportReadingWithLines(Box<ReportReadingWithLines>),
     // From here on: release 8.
     ReportPaymentOfDay(Box<ReportPaymentOfDay>),
+    BeginAtProvider(Box<BeginAtProvider>),
 }
 
 /// A command that names archived invoices. Their records are put back into memory first.

@@ -33,6 +33,7 @@ use crate::own_invoice::OwnVersion;
 use crate::own_payment::{
     EarlyNews, ReturnDates, TrackedPayment, UncheckedPayments, UnrecordedNews,
 };
+use crate::refused_begin::RefusedBegins;
 use crate::row_question::{AwaitedVoidRow, Rise};
 
 /// Declares a struct of optional fields. A line is `name: Type = tag, since release;`.
@@ -201,6 +202,8 @@ extension! {
         early_news: Vec<EarlyNews> = 52, since 8;
         /// The news about returned or refunded money that the ledger could not record.
         unrecorded_news: Vec<UnrecordedNews> = 53, since 8;
+        /// Set while its application's calls are refused for a lasting cause.
+        refused_begins: Box<RefusedBegins> = 60, since 8;
     }
 }
 
@@ -268,6 +271,8 @@ extension! {
         drawn_name: u64 = 11, since 7;
         /// The sources whose `billing.toml` has the query `payments`.
         sources_with_payments: Vec<SourceId> = 12, since 7;
+        /// The time of the newest Begin of an own charge, whatever its answer was.
+        last_begin_at: WallTime = 20, since 8;
     }
 }
 

@@ -242,6 +242,10 @@ const _: () = assert!(
 
 /// An invoice needs a person once its application has not called for this long.
 pub const APPLICATION_AWAITED_MS: u64 = 7 * DAY_MS;
+/// An invoice needs a person once its application's calls have been refused for this long.
+pub const BEGINS_REFUSED_MS: u64 = DAY_MS;
+/// An outage of a provider begins with this many unknown outcomes in a row.
+pub const OUTAGE_AFTER_UNKNOWN: u64 = 10;
 /// An invoice needs a person once a passing problem or one lease has held it up for this long.
 pub const STALLED_AFTER_MS: u64 = DAY_MS;
 /// Likewise for a running payment, also another program's, and for any series of reports that use

@@ -8,12 +8,14 @@ use serde::{Deserialize, Serialize};
 use crate::currency::Currency;
 use crate::ids::{
     AmountMinor, ClusterTime, CustomerId, FencingToken, HolderId, IdempotencyKey, InvoiceId,
-    Reference, RequestId, WallTime,
+    ProviderId, Reference, RequestId, WallTime,
 };
 use crate::journal::Doubt;
+use crate::limits::OUTAGE_AFTER_UNKNOWN;
 pub use crate::look_up_ticket::LookUpTicket;
 use crate::own_payment::{ReturnDates, UnrecordedNews};
 use crate::own_sum::OwnSum;
+use crate::refused_begin::RefusedBegins;
 use crate::rejection::Rejection;
 use crate::status::InvoiceStatus;
 
@@ -162,6 +164,11 @@ pub enum OwnChargeState {
         /// What the application may refund now, in minor units.
         to_refund: u64,
     },
+    /// The provider has an outage. The caller may get a probe after the wait.
+    Withheld {
+        provider: ProviderId,
+        wait_ms: u64,
+    },
 }
 
 impl fmt::Display for OwnChargeState {
@@ -187,6 +194,11 @@ impl fmt::Display for OwnChargeState {
             ),
             Self::Cancelled => f.write_str("the invoice is cancelled"),
             Self::Paused(why) => why.fmt(f),
+            Self::Withheld { provider, wait_ms } => write!(
+                f,
+                "charges at {provider} are paused, because {OUTAGE_AFTER_UNKNOWN} or more in a row \
+                 have had an unknown outcome: call again in {wait_ms} ms, when one may probe it"
+            ),
             Self::OtherAmount { due } => write!(
                 f,
                 "{due} minor units are due: name that amount if your books agree, or else record \
@@ -246,6 +258,7 @@ pub struct OwnChargeView {
     pub return_dates: Vec<ReturnDates>,
     /// None: the debt is not stated, or the invoice's money has not changed since release 7.
     pub sum: Option<OwnSum>,
+    pub refused_begins: Option<RefusedBegins>,
 }
 
 impl OwnChargeView {
@@ -273,6 +286,7 @@ impl OwnChargeView {
             assumed_dates: Vec::new(),
             return_dates: Vec::new(),
             sum: None,
+            refused_begins: None,
         }
     }
 }

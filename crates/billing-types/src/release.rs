@@ -97,6 +97,12 @@ pub const LATER_NEWS: u32 = 8;
 /// The first release in which one sum says what an own invoice is owed.
 pub const ONE_SUM: u32 = 8;
 
+/// The first release in which a Begin names its provider, and a refused one counts as a call.
+pub const OUTAGES: u32 = 8;
+
+/// The first release in which every change of an own invoice has an audit record.
+pub const EVENTS: u32 = 8;
+
 /// The newest release that this program understands.
 pub const RELEASE: u32 = RELEASES.len() as u32;
 

@@ -58,6 +58,14 @@ impl OwnCharge {
         self
     }
 
+    /// Names the payment provider, in up to 64 characters without spaces. After ten unknown outcomes
+    /// in a row there, calls get `Paused` until a probe has got an answer. Default: no outage is
+    /// noticed.
+    pub fn provider(mut self, name: &str) -> Self {
+        name.clone_into(&mut self.request.provider);
+        self
+    }
+
     /// States that you give the provider [`Permission::reference`], and not [`Permission::key`]. Only
     /// a caller with the same setting continues the attempt or looks it up.
     pub fn sends_reference(mut self) -> Self {

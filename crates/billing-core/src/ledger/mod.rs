@@ -45,6 +45,7 @@ use crate::audit::{AuditEvent, RecordFields};
 use crate::command::{Command, OwnCaller, StateDebt};
 use crate::day::Day;
 use crate::debt::Owner;
+use crate::event_view::EventInvoiceView;
 use crate::extension::LedgerExtension;
 use crate::ids::{
     Actor, AttemptNumber, ClusterTime, Detail, Evidence, FencingToken, IdempotencyKey, InvoiceId,
@@ -206,6 +207,9 @@ struct ApplyContext {
     sharing: BTreeSet<InvoiceId>,
     /// For `announce_changed`: the changed records that are more than a leased id.
     changed_debts: Vec<InvoiceId>,
+    /// For `note_untold_changes`: the own invoices of the current command, as they were before it.
+    /// None: the command has made the invoice an own one.
+    views_before: BTreeMap<InvoiceId, Option<EventInvoiceView>>,
     archived: Vec<ArchivedInvoice>,
     archived_audit: Vec<ArchivedAudit>,
     /// Archived invoices that this log entry has put back into memory, with their record numbers.
@@ -243,6 +247,7 @@ impl ApplyContext {
             newly_due: Vec::new(),
             sharing: BTreeSet::new(),
             changed_debts: Vec::new(),
+            views_before: BTreeMap::new(),
             archived: Vec::new(),
             archived_audit: Vec::new(),
             put_back: Vec::new(),
@@ -292,6 +297,7 @@ impl Ledger {
     /// could cause a double charge.
     pub fn apply(&mut self, stamp: Stamp, batch: &[(Actor, Command)]) -> Applied {
         let time_before = self.scalars.now;
+        let audited_before = self.audit.last_index();
         self.scalars.applies += 1;
         self.scalars.wall = stamp.wall;
         self.scalars.wall_jumped_ms = stamp.wall_jumped_ms;
@@ -331,10 +337,12 @@ impl Ledger {
         }
         self.expire();
         self.announce_changed();
+        self.note_untold_changes(audited_before);
         let mut failed_self_checks = Vec::new();
         for (nth, (actor, command)) in batch.iter().enumerate() {
             if results[nth].is_none() {
                 self.context.actor = actor.clone();
+                let audited_before = self.audit.last_index();
                 let result = self.run(command);
                 if let Ok(reply) = &result {
                     failed_self_checks.extend(self.self_check(nth, command, reply));
@@ -342,6 +350,7 @@ impl Ledger {
                 results[nth] = Some(result);
                 self.serve_freed_invoices();
                 self.announce_changed();
+                self.note_untold_changes(audited_before);
             }
         }
         self.context.actor = self.context.ledger_actor.clone();
@@ -476,8 +485,11 @@ impl Ledger {
             }
             Command::BeginCharge(begin) => self.begin(begin, None),
             Command::BeginPayment(payment) => self.begin(&payment.begin, Some(payment.amount)),
-            Command::BeginOwnCharge(begin) => self.begin_own_charge(begin, OwnCaller::default()),
-            Command::BeginOwnAttempt(own) => self.begin_own_charge(&own.begin, own.caller),
+            Command::BeginOwnCharge(begin) => {
+                self.begin_own_charge(begin, OwnCaller::default(), None)
+            }
+            Command::BeginOwnAttempt(own) => self.begin_own_charge(&own.begin, own.caller, None),
+            Command::BeginAtProvider(named) => self.begin_at_provider(named),
             Command::FinishOwnCharge(finish) => self.finish_own_charge(finish, false),
             Command::EndOwnFunction(finish) => self.finish_own_charge(finish, true),
             Command::ReportPayment(news) => self.report_payment(news, None),
@@ -574,6 +586,7 @@ impl Ledger {
             }
         }
         self.context.changed_debts.clear();
+        self.context.views_before.clear();
         self.context.invoices.clear();
     }
 

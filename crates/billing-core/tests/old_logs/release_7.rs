@@ -50,8 +50,8 @@ fn required_commands() -> Vec<String> {
             RecordCustomerPayment ReportFinding EndFinding ReportLostChange ReportReading
             ClaimRows StateOpenAmount ReportMissingMethod LowerDispute ReportDisputeStage
             RegisterSourceWithPayments ReportReadingWithLines
-            // Release 8 has added it.
-            ReportPaymentOfDay
+            // Release 8 has added these.
+            ReportPaymentOfDay BeginAtProvider
         }
     );
     let actions = required!("Act", Action {

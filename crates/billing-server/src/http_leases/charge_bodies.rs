@@ -76,6 +76,10 @@ pub struct BeginRequest {
     /// permission. Default: nothing is corrected.
     #[schema(minimum = 0)]
     version: Option<i64>,
+    /// Your name for the payment provider. During its outage, the state is then `paused`, with a
+    /// `wait_ms`. Default: no outage is noticed.
+    #[schema(min_length = 1, max_length = 64, example = "mollie")]
+    provider: Option<String>,
 }
 
 /// The right to send one request to the provider.
@@ -270,6 +274,7 @@ impl TryFrom<BeginRequest> for v1::BeginRequest {
             .map_err(|_| invalid_field("keys_honoured_ms"))?;
         begin.sends_reference = request.sends_reference.unwrap_or(false);
         begin.has_look_up = request.has_look_up.unwrap_or(false);
+        begin.provider = request.provider.unwrap_or_default();
         let version = request.version.map(u64::try_from).transpose();
         begin.version = version.map_err(|_| invalid_field("version"))?;
         Ok(begin)

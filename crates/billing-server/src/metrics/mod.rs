@@ -5,6 +5,7 @@ mod ages;
 mod collection;
 mod ledger;
 mod node;
+mod own_charges;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -77,6 +78,7 @@ impl NodeMetrics {
         let ready = self.readiness.borrow().is_ok();
         scrape.gauge("billingd_ready", "1 while the node is healthy", ready);
         node::add(&mut scrape, &self.node);
+        own_charges::add(&mut scrape, &self.node);
         let accepted = Accepted::now(self.access.as_deref(), self.node.tls());
         scrape.info(
             "billingd_access_info",

@@ -37,6 +37,8 @@ pub struct NodeConfig {
     pub audit_kept: u32,
     /// The memory in bytes above which the leader refuses new invoices. `None`: no limit.
     pub memory_max: Option<u64>,
+    /// The time without a Begin after which the application counts as silent. `None`: never.
+    pub silence_max: Option<Duration>,
     /// The pause between two background checks for damage. `None`: the node makes none.
     pub scrub_every: Option<Duration>,
     /// How long a start asks other nodes for a snapshot if its own are damaged. Zero: it fails.
@@ -65,6 +67,7 @@ impl NodeConfig {
             settled_kept: billing_core::limits::SETTLED_KEPT_MAX,
             audit_kept: billing_core::limits::AUDIT_RECORDS_KEPT,
             memory_max: None,
+            silence_max: None,
             scrub_every: Some(Duration::from_secs(10 * 60)),
             lost_snapshot_patience: Duration::from_secs(30),
             offload: Offload::Thread,

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use billing_core::WallTime;
+use billing_core::providers::Health;
+use billing_core::{ProviderId, WallTime};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
@@ -34,6 +35,16 @@ impl WaitResult {
 }
 
 type WaitLabels = [(&'static str, &'static str); 1];
+
+/// What a node knows of the applications that charge by themselves.
+pub(crate) struct OwnCharges {
+    /// By name. None: the callers name no provider.
+    pub providers: Vec<(Option<ProviderId>, Health)>,
+    pub last_begin_at: Option<WallTime>,
+    /// Since the last Begin, or without one since the node's start.
+    pub silent: Duration,
+    pub silence_max: Option<Duration>,
+}
 
 /// Events since the node started.
 pub(crate) struct NodeCounters {
@@ -111,6 +122,23 @@ impl Node {
     /// Returns the schedule of this node's snapshots, which knows their number and size.
     pub fn snapshot_schedule(&self) -> &SnapshotSchedule {
         &self.running.snapshot_schedule
+    }
+
+    pub(crate) fn own_charges(&self) -> OwnCharges {
+        let node = &self.running.node;
+        let wall = self.wall();
+        let last_begin_at = node.replica.state().ledger.last_begin_at();
+        let providers = node.replica.providers.lock();
+        let silent_since = last_begin_at.unwrap_or(node.started_at);
+        OwnCharges {
+            providers: providers
+                .health(wall)
+                .map(|(name, health)| (name.cloned(), health))
+                .collect(),
+            last_begin_at,
+            silent: Duration::from_millis(silent_since.ms_until(wall)),
+            silence_max: node.config.silence_max,
+        }
     }
 
     /// Bytes of memory above which a leader refuses new invoices.

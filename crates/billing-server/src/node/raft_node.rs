@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use billing_core::ClusterTime;
+use billing_core::{ClusterTime, WallTime};
 use billing_env::{BootTime, Env};
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver as _;
@@ -47,6 +47,7 @@ pub(crate) struct RaftNode {
     /// On the leader: how long ago each member without a vote last had all committed entries.
     pub standby_lags: Mutex<BTreeMap<u64, Duration>>,
     pub counters: NodeCounters,
+    pub started_at: WallTime,
     /// True once callers are told to ask another node: their waiting acquires stay in the ledger's
     /// queue then.
     pub leaving: AtomicBool,

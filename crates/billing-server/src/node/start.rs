@@ -183,6 +183,7 @@ pub(super) async fn start(
     raft.runtime_config().elect(restore_meeting.is_over());
     let bootstrap = config.bootstrap.clone();
     let (role_sender, role_changed) = watch::channel(());
+    let started_at = billing_core::WallTime(env.clock.wall_ms());
     let node = Arc::new(RaftNode {
         config,
         env,
@@ -195,6 +196,7 @@ pub(super) async fn start(
         leader_time: Mutex::default(),
         standby_lags: Mutex::default(),
         counters: Default::default(),
+        started_at,
         leaving: AtomicBool::new(false),
         closing: watch::Sender::new(false),
         cut_off: Default::default(),

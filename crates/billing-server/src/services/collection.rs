@@ -44,6 +44,7 @@ impl CollectionService for Services {
             .map(|open| v1::OpenFinding::new(open, copy.value.is_on_invoice(&open.finding)))
             .collect();
         response.applied_index = copy.applied_index;
+        collection_report::add_own_charges(&mut response, &self.backend.node);
         Ok(Response::new(response))
     }
 

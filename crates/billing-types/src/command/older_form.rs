@@ -62,6 +62,9 @@ impl Command {
             {
                 Self::BeginOwnCharge(Box::new(own.begin))
             }
+            Self::BeginAtProvider(named) => {
+                Self::BeginOwnAttempt(Box::new(named.attempt)).in_release(release)?
+            }
             Self::EndOwnFunction(mut finish) if release >= OWN_PAYMENTS => {
                 finish.outcome = finish.outcome.in_release(release);
                 Self::EndOwnFunction(finish)

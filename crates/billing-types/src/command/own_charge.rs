@@ -3,10 +3,11 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::Command;
 use crate::currency::Currency;
 use crate::ids::{
     AmountMinor, CustomerId, DeclineCode, Detail, Evidence, FencingToken, HolderId, IdempotencyKey,
-    InFlightMs, InvoiceId, Reference, RequestId, RetryInMs, TtlMs, ValidForMs,
+    InFlightMs, InvoiceId, ProviderId, Reference, RequestId, RetryInMs, TtlMs, ValidForMs,
 };
 use crate::release::{NEXT_CALLS, OWN_PAYMENTS};
 
@@ -33,6 +34,26 @@ pub struct BeginOwnCharge {
 pub struct BeginOwnAttempt {
     pub begin: BeginOwnCharge,
     pub caller: OwnCaller,
+}
+
+/// A Begin whose caller names its provider. See docs/internals/outages.md.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BeginAtProvider {
+    pub attempt: BeginOwnAttempt,
+    pub provider: ProviderId,
+    /// Set by the leader.
+    pub admission: Admission,
+}
+
+/// Whether the leader lets a Begin open a new attempt. The log stores a variant by its position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Admission {
+    /// The provider has no outage.
+    Open,
+    /// This attempt is to show whether the outage is over.
+    Probe,
+    /// The caller may get a probe after this wait.
+    Withheld { wait_ms: u64 },
 }
 
 /// What the caller of Begin sends, can look up and knows of its invoice. The default is a caller of release 6.
@@ -134,6 +155,19 @@ pub enum OwnRetry {
     BackOff,
     After(RetryInMs),
     Never,
+}
+
+impl Command {
+    /// Returns the Begin of an own charge, in whichever form the command has it.
+    #[must_use]
+    pub fn own_begin(&self) -> Option<(&BeginOwnCharge, OwnCaller)> {
+        match self {
+            Self::BeginOwnCharge(begin) => Some((begin, OwnCaller::default())),
+            Self::BeginOwnAttempt(own) => Some((&own.begin, own.caller)),
+            Self::BeginAtProvider(named) => Some((&named.attempt.begin, named.attempt.caller)),
+            _ => None,
+        }
+    }
 }
 
 impl BeginOwnCharge {

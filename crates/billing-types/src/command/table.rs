@@ -357,11 +357,7 @@ command_table! {
     }
     ReportPayment(news) {
         release: news.min_release(), work: Ongoing,
-        calls: [
-            "ReportPayment" => WorkerAndGate,
-            "ReportPayment without checked" => WorkerAndGate,
-            "ReportPayment with checked" => Operator
-        ],
+        calls: ["ReportPayment" => WorkerAndGate, "ReportPayment with checked" => Operator],
         token: NONE, reads: news.invoice, sessions: (), creates: ForMoney,
     }
     AnswerLookUp(found) {
@@ -415,5 +411,11 @@ command_table! {
     ReportPaymentOfDay(report) {
         release: 8, work: Ongoing, calls: [],
         token: NONE, reads: report.news.invoice, sessions: (), creates: ForMoney,
+    }
+    // The method `Begin` sends it.
+    BeginAtProvider(named) {
+        release: 8, work: New, calls: [],
+        token: named.attempt.begin.token(), reads: named.attempt.begin.invoice,
+        sessions: named.attempt.begin, creates: Invoice(&named.attempt.begin.invoice),
     }
 }

@@ -69,6 +69,10 @@ pub struct Run {
     /// also the customer and the currency while no money is recorded. A lower one gets no permission.
     #[arg(long, value_name = "N")]
     pub invoice_version: Option<u64>,
+    /// Your name for the payment provider, such as mollie. After ten unknown outcomes in a row
+    /// there, runs get no permission until a probe has got an answer.
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    pub provider: Option<String>,
     /// The holder's name, which others see. Default: user@host/pid.
     #[arg(long, value_name = "NAME")]
     pub holder: Option<String>,

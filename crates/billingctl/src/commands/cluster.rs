@@ -13,12 +13,13 @@ use super::{
     members, rehearsal_check, setup,
 };
 use crate::{
-    args::{Cluster as Verb, PauseProvider},
+    args::{Cluster as Verb, Global, PauseProvider},
+    cluster::Cluster,
     failure::{Exit, Problem},
     output::{
         Card,
         json::object,
-        node::{Node, agree_on_leader, ledger_lines, problems},
+        node::{Node, agree_on_leader, ledger_lines, most_current, problems},
     },
 };
 
@@ -138,6 +139,11 @@ async fn refuse_unused(client: &Client, provider: &str) -> Result<(), Problem> {
     if charged.next().await.transpose()?.is_some() {
         return Ok(());
     }
+    // An older cluster has no report, and no own charge that names its provider.
+    let report = client.collection_report(false).await.unwrap_or_default();
+    if report.providers.iter().any(|own| own.provider == provider) {
+        return Ok(());
+    }
     let names: Vec<String> = providers_in_use(client).await?.into_iter().collect();
     let names = match names.as_slice() {
         [] => String::new(),
@@ -184,11 +190,7 @@ async fn status(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
     let nodes = join_all(nodes).await;
     let mut lines = ledger_lines(&nodes);
     let healthy = agree_on_leader(&nodes);
-    let ledger_name = if healthy {
-        ledger_name(&context).await.unwrap_or_default()
-    } else {
-        String::new()
-    };
+    let ledger_name = ledger_name(&context, &nodes).await.unwrap_or_default();
     if !lines.is_empty() {
         lines.insert(1, ("ledger name", ledger_name.clone()));
     }
@@ -212,9 +214,16 @@ async fn status(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
     Ok(if healthy { Exit::Done } else { Exit::Failed })
 }
 
-/// Returns the name that clients set to stay with this ledger, or None if no node says.
-async fn ledger_name(context: &Context<'_, '_>) -> Option<String> {
-    let client = context.cluster.client().await.ok()?;
+/// Returns the name that clients set to stay with this ledger, or None if no node says. Asks only
+/// the node whose ledger the report shows, because another one may hang.
+async fn ledger_name(context: &Context<'_, '_>, nodes: &[Node]) -> Option<String> {
+    let (endpoint, _) = most_current(nodes)?;
+    let options = Global {
+        endpoints: vec![endpoint.to_owned()],
+        ..context.options.clone()
+    };
+    let node = Cluster::for_diagnosis(&options, context.env.clone()).ok()?;
+    let client = node.configured_client().ok()?;
     Some(client.ledger(true).await.ok()?.ledger_name)
 }
 

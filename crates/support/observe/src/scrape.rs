@@ -95,6 +95,22 @@ impl Scrape {
         self.add(name, help, family);
     }
 
+    /// Adds a counter for each set of values of `labels`.
+    pub fn counters_by<'a, const N: usize>(
+        &mut self,
+        name: &str,
+        help: &str,
+        labels: [&'static str; N],
+        counts: impl IntoIterator<Item = ([&'a str; N], u64)>,
+    ) {
+        let family = Family::<_, Counter>::default();
+        for (values, count) in counts {
+            let pairs: Vec<_> = labels.into_iter().zip(values.map(str::to_owned)).collect();
+            family.get_or_create(&pairs).inc_by(count);
+        }
+        self.add(name, help, family);
+    }
+
     /// Adds strings, as the labels of a series whose value is 1.
     pub fn info(&mut self, name: &str, help: &str, labels: Vec<(&'static str, String)>) {
         self.add(name, help, Info::new(labels));

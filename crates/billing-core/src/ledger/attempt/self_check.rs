@@ -41,6 +41,7 @@ impl Beginning<'_> {
             }),
             Command::BeginOwnCharge(begin) => Beginning::of_own(begin, reply),
             Command::BeginOwnAttempt(own) => Beginning::of_own(&own.begin, reply),
+            Command::BeginAtProvider(named) => Beginning::of_own(&named.attempt.begin, reply),
             Command::WithRecords(with) => Beginning::of(&with.command, reply),
             _ => None,
         }

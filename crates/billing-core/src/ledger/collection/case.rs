@@ -226,7 +226,9 @@ fn application_case(invoice: &Invoice, wall: WallTime) -> Collection {
     let since = invoice
         .not_before()
         .max(invoice.extension.called_at.unwrap_or_default());
-    if since.ms_until(wall) >= APPLICATION_AWAITED_MS {
+    if invoice.is_refused_for_long(wall) {
+        Collection::NeedsPerson(PersonReason::BeginRefused)
+    } else if since.ms_until(wall) >= APPLICATION_AWAITED_MS {
         Collection::NeedsPerson(PersonReason::ApplicationSilent)
     } else {
         Collection::AwaitsApplication

@@ -28,6 +28,9 @@ impl Ledger {
         let was_cancelled = matches!(command, Command::RequeueInvoice(requeue)
             if self.invoice(&requeue.invoice).is_some_and(|known| known.phase == Phase::Cancelled));
         let reply = self.run_rule(command)?;
+        if let Some((begin, caller)) = command.own_begin() {
+            self.note_answer_to_begin(begin, caller, &reply);
+        }
         match command {
             Command::ClaimInvoices(claim) => self.note_worker(claim.session, None),
             Command::ClaimWork(work) | Command::ClaimRows(work) => {
@@ -61,6 +64,7 @@ impl Ledger {
             }
             Command::BeginOwnCharge(begin) => self.note_statement(&begin.invoice),
             Command::BeginOwnAttempt(own) => self.note_statement(&own.begin.invoice),
+            Command::BeginAtProvider(named) => self.note_statement(&named.attempt.begin.invoice),
             Command::FinishOwnCharge(finish) | Command::EndOwnFunction(finish) => {
                 self.note_own_outcome(finish);
             }
@@ -219,6 +223,7 @@ impl Ledger {
             // Until now, Begin has refused the application's calls.
             if changed.has_own_charges() {
                 changed.extension.called_at = Some(wall);
+                changed.extension.refused_begins = None;
             }
         });
     }
@@ -241,7 +246,11 @@ impl Ledger {
     }
 
     /// Runs `note` if the id has a debt that is neither PAID nor CANCELLED.
-    fn on_open_debt(&mut self, id: &InvoiceId, note: impl FnOnce(&mut Self, &mut InvoiceHandle)) {
+    pub(super) fn on_open_debt(
+        &mut self,
+        id: &InvoiceId,
+        note: impl FnOnce(&mut Self, &mut InvoiceHandle),
+    ) {
         let invoice = self.invoice(id);
         if invoice.is_some_and(|invoice| invoice.submission.is_some() && !invoice.is_settled()) {
             self.with_existing_invoice(id, note);
@@ -256,6 +265,7 @@ impl Invoice {
         self.extension.tried_methods = None;
         self.extension.retried_at = None;
         self.extension.called_at = None;
+        self.extension.refused_begins = None;
         self.extension.recent_declines = None;
         self.forget_lost_attempts();
     }

@@ -10,6 +10,7 @@
 //! - `late_returns.rs` tells a person that money has gone back from a cancelled invoice.
 //! - `findings.rs` keeps the differences that reconciliations have found.
 //! - `new_method.rs` restarts a declined invoice when its customer has another payment method.
+//! - `refused_begins.rs` tells a person that an application calls in vain.
 //! - `repeats.rs` asks an operator about a job's calls that got the payment of another call.
 
 mod announce;
@@ -21,5 +22,6 @@ mod findings;
 mod late_returns;
 mod new_method;
 mod reads;
+mod refused_begins;
 mod repeats;
 mod workers;

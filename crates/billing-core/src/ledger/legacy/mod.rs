@@ -26,8 +26,8 @@ use super::Ledger;
 use crate::command::Command;
 use crate::rejection::Rejection;
 use crate::release::{
-    BALANCES, DEBTS, JOURNAL, LATER_NEWS, NEXT_CALLS, ONE_SUM, OWN_PAYMENTS, TOTALS,
-    UNNAMED_PAYMENTS,
+    BALANCES, DEBTS, EVENTS, JOURNAL, LATER_NEWS, NEXT_CALLS, ONE_SUM, OUTAGES, OWN_PAYMENTS,
+    TOTALS, UNNAMED_PAYMENTS,
 };
 use crate::reply::Reply;
 
@@ -53,6 +53,8 @@ pub(super) enum Addition {
     DeclineWindows,
     /// A deferred invoice stays listed while it is held, or asks for its total.
     DeferredQuestions,
+    /// The end of a need has an audit record, and so has every change of an own invoice.
+    Events,
     /// The alarms about money in excess have a count of their own.
     ExcessAlarms,
     /// A failed refund needs a person.
@@ -83,6 +85,8 @@ pub(super) enum Addition {
     /// An own attempt follows its holders and keeps its key after "not sent", a refused Begin uses
     /// up its request id, and no report that contradicts a payment is dropped.
     OwnPayments,
+    /// A refused Begin counts as a call, and an invoice whose calls stay refused needs a person.
+    RefusedBegins,
     /// The quick correction of a slip counts on the slip's date.
     SlipDates,
     /// Recording a payment also stores the owner of an invoice that an earlier release has created.
@@ -141,9 +145,11 @@ impl Ledger {
             Addition::ChangedDebtsWait | Addition::DeferredQuestions => OWN_PAYMENTS,
             Addition::LateReturns | Addition::OwnPayments => OWN_PAYMENTS,
             Addition::KeptPayments | Addition::LateDeclines | Addition::StoredOwners => DEBTS,
+            Addition::Events => EVENTS,
             Addition::LaterNews => LATER_NEWS,
             Addition::NextCalls => NEXT_CALLS,
             Addition::OneSum => ONE_SUM,
+            Addition::RefusedBegins => OUTAGES,
             Addition::GuessedAmounts | Addition::UnnamedPayments => UNNAMED_PAYMENTS,
         };
         self.release >= since

@@ -32,10 +32,13 @@ impl Ledger {
     ///
     /// Refuses an invoice that workers charge, another total, currency or customer than the
     /// recorded one unless its version is higher, a stale token, and a request id that is used up.
+    ///
+    /// With a `pause`, the caller gets that in place of a new attempt.
     pub(crate) fn begin_own_charge(
         &mut self,
         begin: &BeginOwnCharge,
         caller: OwnCaller,
+        pause: Option<OwnChargeState>,
     ) -> Result<Reply, Rejection> {
         let id = &begin.invoice;
         let known = self.invoice(id);
@@ -68,7 +71,10 @@ impl Ledger {
             }
         }
         let answer = self.with_existing_invoice(id, |ledger, invoice| {
-            ledger.answer_without_new_permission(invoice, begin, caller)
+            let answer = ledger.answer_without_new_permission(invoice, begin, caller);
+            // The next holder of an open attempt continues it, and so risks no further invoice.
+            let pause = pause.filter(|_| invoice.unresolved_attempt().is_none());
+            answer.or_else(|| Some(invoice.reply_with(pause?)))
         });
         if let Some(answer) = answer {
             if !matches!(answer, Reply::Permitted(_)) {

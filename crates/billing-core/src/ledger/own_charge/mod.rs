@@ -6,6 +6,7 @@
 //!
 //! - `begin.rs` gives permissions.
 //! - `state.rs` says why a caller gets none.
+//! - `outages.rs` withholds them while the provider is down.
 //! - `next_call.rs` says when the caller is to ask again.
 //! - `finish.rs` records outcomes, and ends attempts that have not charged.
 //! - `payment.rs` makes one payment of all reports that an attempt has charged.
@@ -32,12 +33,14 @@
 //! - `versions.rs` corrects the debt to the highest version that a Begin has stated.
 //! - `waivers.rs` gives money up, keeps an excess, and reopens a paid or cancelled invoice.
 //! - `changes.rs` reads, cancels and retries the invoice, and records transfers and credit notes.
+//! - `events.rs` makes sure that the application can read each change as an event.
 
 mod answers;
 mod begin;
 mod changes;
 mod dates;
 mod early_news;
+mod events;
 mod finish;
 mod holders;
 mod life_cycle;
@@ -45,6 +48,7 @@ mod look_up;
 mod money_back;
 mod news;
 mod next_call;
+mod outages;
 mod payment;
 mod pending;
 mod reopen;

@@ -73,7 +73,9 @@ impl Ledger {
         match state {
             OwnChargeState::Paid { .. } | OwnChargeState::Cancelled => None,
             OwnChargeState::Held { expires_in_ms, .. } => Some(POLL_MS.min(*expires_in_ms)),
-            OwnChargeState::NotBefore { wait_ms } => Some(*wait_ms),
+            OwnChargeState::NotBefore { wait_ms } | OwnChargeState::Withheld { wait_ms, .. } => {
+                Some(*wait_ms)
+            }
             OwnChargeState::Pending { payment, .. } => {
                 let pending = invoice.tracked(payment).and_then(|known| known.pending);
                 Some(poll_since(pending.map(|pending| pending.since)))

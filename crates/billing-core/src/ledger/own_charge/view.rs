@@ -54,6 +54,7 @@ impl Ledger {
             let is_asked = invoice.asks_about_version() || invoice.is_open();
             view.next_debt.take_if(|_| !is_asked);
         }
+        view.refused_begins = invoice.refused_begins().cloned();
         view.questions = invoice.question_views();
         let joined = invoice.joined_payments().into_iter();
         view.joined = joined

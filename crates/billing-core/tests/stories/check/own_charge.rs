@@ -142,6 +142,7 @@ pub(super) fn state_in_words(state: &OwnChargeState) -> String {
         OwnChargeState::NeedsPerson { status } => format!("needs a person: {status}"),
         OwnChargeState::Cancelled => "cancelled".into(),
         OwnChargeState::Paused(why) => format!("paused: {}", why.reason()),
+        OwnChargeState::Withheld { wait_ms, .. } => format!("withheld for {wait_ms} ms"),
         OwnChargeState::OtherAmount { due } => format!("other amount: {due} due"),
         OwnChargeState::Pending { key, payment } => match key {
             Some(key) => format!("pending: {payment} of {key}"),

@@ -4,7 +4,7 @@
 //! - On a follower, `forward.rs` sends it to the leader, on the stream of `relay.rs`.
 //!   `token_check.rs` lets the leader check its fencing token.
 //! - On the leader, `proposer.rs` makes the log entry, unless `disk_limit.rs` or `memory_limit.rs`
-//!   refuses the command.
+//!   refuses the command. `outages.rs` marks a Begin whose provider is down.
 //! - `record_retry.rs` repeats a command on an archived invoice, with the invoice's record.
 //! - `acquire_waiting.rs` keeps a caller waiting while another one holds the lease.
 //! - `ticks.rs` moves cluster time forward when no client sends a command.
@@ -17,6 +17,7 @@ pub(super) mod commands;
 pub(super) mod disk_limit;
 pub(super) mod forward;
 pub(super) mod memory_limit;
+mod outages;
 pub(super) mod payment_check;
 pub(crate) mod proposals;
 pub(super) mod proposer;

@@ -10,6 +10,7 @@ use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, SemaphorePermit
 
 use super::disk_limit::DiskLimit;
 use super::memory_limit::MemoryLimit;
+use super::outages;
 use super::proposals::{Answer, BatchReader, QueuedCommand, refuse};
 use super::record_retry::RecordRetry;
 use crate::node::election::cut_off::NO_MAJORITY;
@@ -107,6 +108,7 @@ pub(crate) async fn run(
         let batch = disk_limit.refuse_if_full(&node, batch);
         let batch = memory_limit.refuse_if_full(&node, batch);
         let batch = record_retry.take_archived_begins(batch);
+        let batch = outages::mark_begins(&node, leadership, batch);
         if batch.is_empty() {
             continue;
         }

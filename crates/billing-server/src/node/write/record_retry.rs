@@ -33,10 +33,7 @@ impl RecordRetry {
     pub fn take_archived_begins(&self, mut batch: Vec<QueuedCommand>) -> Vec<QueuedCommand> {
         let needs_record = |queued: &mut QueuedCommand| {
             let command = &queued.command;
-            matches!(
-                command,
-                Command::BeginOwnCharge(_) | Command::BeginOwnAttempt(_)
-            ) && !self.numbers_needed(command).is_empty()
+            command.own_begin().is_some() && !self.numbers_needed(command).is_empty()
         };
         let begins = batch
             .extract_if(.., needs_record)

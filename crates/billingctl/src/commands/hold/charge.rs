@@ -84,6 +84,9 @@ fn own_charge(run: &Run) -> Result<OwnCharge, Problem> {
     if let Some(version) = run.invoice_version {
         charge = charge.version(version);
     }
+    if let Some(provider) = &run.provider {
+        charge = charge.provider(provider);
+    }
     if let Some(ttl) = run.ttl {
         charge = charge.ttl(ttl);
     }

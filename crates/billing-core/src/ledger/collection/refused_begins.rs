@@ -1,0 +1,113 @@
+//! Counts a refused Begin as a call of the application, and tells a person if the refusals last.
+//! Changes no money, and no answer to a Begin.
+
+use crate::command::{BeginOwnCharge, OwnCaller};
+use crate::ids::WallTime;
+use crate::ledger::Ledger;
+use crate::ledger::legacy::Addition;
+use crate::ledger::record::state::Invoice;
+use crate::limits::{APPLICATION_AWAITED_MS, BEGINS_REFUSED_MS};
+use crate::own_charge::{OwnChargeState, OwnDebt};
+use crate::refused_begin::{BeginRefusal, RefusedBegins};
+use crate::reply::Reply;
+
+/// An invoice keeps the time of its last call to within this, so that polling changes no record.
+const CALL_PRECISION_MS: u64 = 3_600_000;
+
+impl Ledger {
+    /// Returns when an application has last called Begin, for any invoice.
+    #[must_use]
+    pub fn last_begin_at(&self) -> Option<WallTime> {
+        self.extension.last_begin_at
+    }
+
+    pub(super) fn note_answer_to_begin(
+        &mut self,
+        begin: &BeginOwnCharge,
+        caller: OwnCaller,
+        reply: &Reply,
+    ) {
+        if !self.has(Addition::RefusedBegins) {
+            return;
+        }
+        let wall = self.wall_earliest();
+        self.extension.last_begin_at = Some(wall);
+        let cause = match reply {
+            Reply::OwnChargeState(state) => lasting_cause(begin, caller, state),
+            _ => None,
+        };
+        self.on_open_debt(&begin.invoice, |_, invoice| {
+            let before = invoice.extension.refused_begins.as_deref();
+            let refused = cause.map(|cause| RefusedBegins {
+                cause,
+                since: before.map_or(wall, |before| before.since),
+                is_repeated: before.is_some(),
+            });
+            if refused.as_ref() != before {
+                invoice.change().extension.refused_begins = refused.map(Box::new);
+            }
+            let called_at = invoice.extension.called_at.unwrap_or_default();
+            if called_at.ms_until(wall) >= CALL_PRECISION_MS {
+                invoice.change().extension.called_at = Some(wall);
+            }
+        });
+    }
+}
+
+/// Returns the cause of a refusal, unless the invoice ends that by itself or is listed for it.
+fn lasting_cause(
+    begin: &BeginOwnCharge,
+    caller: OwnCaller,
+    state: &OwnChargeState,
+) -> Option<BeginRefusal> {
+    match state {
+        OwnChargeState::OtherAmount { .. } => Some(BeginRefusal::OtherAmount(begin.amount)),
+        OwnChargeState::Outdated { version: highest } => Some(BeginRefusal::Outdated {
+            version: caller.version?,
+            highest: *highest,
+        }),
+        OwnChargeState::OtherDebt { .. } => Some(BeginRefusal::OtherDebt(OwnDebt {
+            customer: begin.customer.clone(),
+            total: begin.total,
+            currency: begin.currency,
+        })),
+        OwnChargeState::Paused(_) | OwnChargeState::Withheld { .. } => Some(BeginRefusal::Paused),
+        OwnChargeState::WithTotal { state, .. } | OwnChargeState::WithNextCall { state, .. } => {
+            lasting_cause(begin, caller, state)
+        }
+        OwnChargeState::Paid { .. }
+        | OwnChargeState::Held { .. }
+        | OwnChargeState::NotBefore { .. }
+        | OwnChargeState::OutcomeUnknown { .. }
+        | OwnChargeState::NeedsPerson { .. }
+        | OwnChargeState::Cancelled
+        | OwnChargeState::Pending { .. }
+        | OwnChargeState::LookUp { .. } => None,
+    }
+}
+
+impl Invoice {
+    /// Returns the refusals of its newest calls, unless the ledger has come to agree with them.
+    pub(crate) fn refused_begins(&self) -> Option<&RefusedBegins> {
+        let refused = self.extension.refused_begins.as_deref()?;
+        let stands = match &refused.cause {
+            BeginRefusal::OtherAmount(amount) => amount.get() != self.balance().due,
+            BeginRefusal::OtherDebt(debt) => self.debt().as_ref() != Some(debt),
+            BeginRefusal::Outdated { .. } | BeginRefusal::Paused => true,
+        };
+        stands.then_some(refused)
+    }
+
+    /// Whether its calls have been refused for a day. A single refusal may be that of an instance with
+    /// old data, so it gets as long as silence does.
+    pub(super) fn is_refused_for_long(&self, wall: WallTime) -> bool {
+        self.refused_begins().is_some_and(|refused| {
+            let patience_ms = if refused.is_repeated {
+                BEGINS_REFUSED_MS
+            } else {
+                APPLICATION_AWAITED_MS
+            };
+            refused.since.ms_until(wall) >= patience_ms
+        })
+    }
+}

@@ -1,0 +1,174 @@
+//! What a node has seen of the own charges at one provider.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::outage::Outage;
+use crate::command::OwnOutcome;
+use crate::ids::WallTime;
+use crate::limits::{DAY_MS, OUTAGE_AFTER_UNKNOWN};
+use crate::own_charge::OwnChargeState;
+
+/// The outcomes that say whether most charges fail: the newest ones, for as long as a person may
+/// take to look at a nightly run.
+const RECENT_MAX: usize = 100;
+const RECENT_MS: u64 = DAY_MS;
+const RECENT_MIN: usize = 10;
+/// An outage is shown for this long after its last refusal. Without callers, no probe can end it.
+const WITHHELD_SHOWN_MS: u64 = 3_600_000;
+
+/// What a holder has reported of its request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Outcome {
+    Charged,
+    Pending,
+    Declined,
+    NotSent,
+    Unknown,
+}
+
+impl Outcome {
+    pub const ALL: [Self; 5] = [
+        Self::Charged,
+        Self::Pending,
+        Self::Declined,
+        Self::NotSent,
+        Self::Unknown,
+    ];
+
+    /// None: only a look-up has this outcome.
+    pub(super) fn of(outcome: &OwnOutcome) -> Option<Self> {
+        match outcome {
+            OwnOutcome::Charged(_) => Some(Self::Charged),
+            OwnOutcome::Pending(_) => Some(Self::Pending),
+            OwnOutcome::Declined { .. } | OwnOutcome::Failed { .. } => Some(Self::Declined),
+            OwnOutcome::NotSent { .. } => Some(Self::NotSent),
+            OwnOutcome::Unknown { .. } => Some(Self::Unknown),
+            OwnOutcome::NotCharged { .. } => None,
+        }
+    }
+
+    /// Returns its name in metrics.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Charged => "charged",
+            Self::Pending => "pending",
+            Self::Declined => "declined",
+            Self::NotSent => "not_sent",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
+/// Returns the name of a refusal in metrics.
+pub(super) fn refusal_name(state: &OwnChargeState) -> &'static str {
+    match state {
+        OwnChargeState::Paid { .. } => "paid",
+        OwnChargeState::Held { .. } => "held",
+        OwnChargeState::NotBefore { .. } => "not_before",
+        OwnChargeState::OutcomeUnknown { .. } => "outcome_unknown",
+        OwnChargeState::NeedsPerson { .. } => "needs_person",
+        OwnChargeState::Cancelled => "cancelled",
+        OwnChargeState::Paused(_) => "paused",
+        OwnChargeState::Withheld { .. } => "withheld",
+        OwnChargeState::OtherAmount { .. } => "other_amount",
+        OwnChargeState::Pending { .. } => "pending",
+        OwnChargeState::Outdated { .. } => "outdated",
+        OwnChargeState::OtherDebt { .. } => "other_debt",
+        OwnChargeState::LookUp { state, .. }
+        | OwnChargeState::WithTotal { state, .. }
+        | OwnChargeState::WithNextCall { state, .. } => refusal_name(state),
+    }
+}
+
+/// The answers and reports in the log entries that this process has proposed as the leader. So no
+/// other node counts them too, and neither does a replay of the log.
+#[derive(Clone, Debug, Default)]
+pub struct Counts {
+    pub permissions: u64,
+    pub outcomes: BTreeMap<Outcome, u64>,
+    /// By the reason's name.
+    pub refusals: BTreeMap<&'static str, u64>,
+}
+
+/// The state of one provider.
+#[derive(Debug, Default)]
+pub(super) struct Provider {
+    pub counts: Counts,
+    pub called_at: WallTime,
+    pub outage: Option<Outage>,
+    unknown_in_a_row: u64,
+    /// The time of each recent outcome, and whether it is a failure. The oldest first.
+    recent: VecDeque<(WallTime, bool)>,
+}
+
+/// What people are shown of a provider.
+#[derive(Clone, Debug)]
+pub struct Health {
+    pub counts: Counts,
+    /// The start of the outage, while callers are turned away.
+    pub withheld_since: Option<WallTime>,
+    pub unknown_in_a_row: u64,
+    pub recent_charges: usize,
+    pub recent_failures: usize,
+}
+
+impl Health {
+    /// Whether most of the recent charges have failed.
+    #[must_use]
+    pub fn is_failing(&self) -> bool {
+        self.recent_charges >= RECENT_MIN && 2 * self.recent_failures > self.recent_charges
+    }
+}
+
+impl Provider {
+    /// Begins or ends an outage. `has_name`: the callers have asked for that protection.
+    pub fn follow_outcome(&mut self, outcome: Outcome, has_name: bool, wall: WallTime) {
+        match outcome {
+            Outcome::Charged | Outcome::Pending | Outcome::Declined => {
+                self.unknown_in_a_row = 0;
+                self.outage = None;
+            }
+            Outcome::NotSent => {}
+            Outcome::Unknown => {
+                self.unknown_in_a_row += 1;
+                if has_name && self.unknown_in_a_row >= OUTAGE_AFTER_UNKNOWN {
+                    self.outage.get_or_insert_with(|| Outage::new(wall));
+                }
+            }
+        }
+    }
+
+    /// Most retries of a declined or a missing card fail again, so those failures say nothing.
+    pub fn add_recent(&mut self, outcome: Outcome, is_retry: bool, wall: WallTime) {
+        let has_failed = match outcome {
+            Outcome::Declined | Outcome::NotSent if is_retry => return,
+            Outcome::Declined | Outcome::NotSent | Outcome::Unknown => true,
+            Outcome::Charged | Outcome::Pending => false,
+        };
+        if self.recent.len() == RECENT_MAX {
+            self.recent.pop_front();
+        }
+        self.recent.push_back((wall, has_failed));
+    }
+
+    pub fn health(&self, wall: WallTime) -> Health {
+        let is_withholding = |outage: &&Outage| {
+            outage
+                .withheld_at
+                .is_some_and(|at| at.ms_until(wall) < WITHHELD_SHOWN_MS)
+        };
+        let outage = self.outage.as_ref().filter(is_withholding);
+        let recent = self
+            .recent
+            .iter()
+            .filter(|(at, _)| at.ms_until(wall) < RECENT_MS);
+        Health {
+            counts: self.counts.clone(),
+            withheld_since: outage.map(|outage| outage.since),
+            unknown_in_a_row: self.unknown_in_a_row,
+            recent_charges: recent.clone().count(),
+            recent_failures: recent.filter(|(_, has_failed)| *has_failed).count(),
+        }
+    }
+}

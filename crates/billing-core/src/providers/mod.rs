@@ -1,0 +1,230 @@
+//! Follows the own charges at each provider, and tells the leader when to withhold new attempts.
+//! Each node keeps this in its memory, from the log entries that it applies. It is not replicated,
+//! so it may only ever withhold. See docs/internals/outages.md.
+
+mod health;
+mod outage;
+
+use std::collections::BTreeMap;
+
+pub use health::{Counts, Health, Outcome};
+use health::{Provider, refusal_name};
+pub use outage::Candidate;
+
+use crate::Ledger;
+use crate::command::{Admission, BeginAtProvider, Command, FinishOwnCharge};
+use crate::ids::{ClusterTime, FencingToken, IdempotencyKey, InvoiceId, ProviderId, WallTime};
+use crate::limits::{ALL_PROVIDERS, DAY_MS};
+use crate::own_charge::OwnPermission;
+use crate::rejection::Rejection;
+use crate::reply::Reply;
+
+/// Above this number of names, the further ones count as one provider.
+pub const PROVIDERS_MAX: usize = 64;
+/// At that bound, a new name replaces those that have had no call for this long.
+const NAME_KEPT_MS: u64 = DAY_MS;
+/// At this number of unreported permissions, the older half is forgotten. Their reports then do not
+/// count.
+const PERMISSIONS_MAX: usize = 65_536;
+
+/// A provider's name. None: the callers name none.
+type Name = Option<ProviderId>;
+
+/// A permission whose holder has not reported yet.
+#[derive(Debug)]
+struct Unreported {
+    key: IdempotencyKey,
+    token: FencingToken,
+    provider: Name,
+    is_probe: bool,
+}
+
+/// The log entry that a node has just applied.
+#[derive(Clone, Copy)]
+pub struct AppliedEntry {
+    pub now: ClusterTime,
+    pub wall: WallTime,
+    /// This process has proposed it.
+    pub is_own: bool,
+}
+
+/// The providers of own charges.
+#[derive(Debug, Default)]
+pub struct Providers {
+    providers: BTreeMap<Name, Provider>,
+    unreported: BTreeMap<InvoiceId, Unreported>,
+}
+
+impl Providers {
+    /// Whether any provider has an outage. Otherwise the leader need not ask about each Begin.
+    #[must_use]
+    pub fn has_outage(&self) -> bool {
+        let mut providers = self.providers.values();
+        providers.any(|provider| provider.outage.is_some())
+    }
+
+    /// On the leader: decides whether a Begin may open an attempt. The caller must write that into
+    /// the command.
+    pub fn admit(
+        &mut self,
+        ledger: &Ledger,
+        named: &BeginAtProvider,
+        now: ClusterTime,
+    ) -> Admission {
+        let name = self.counted_as(Some(&named.provider));
+        match self
+            .providers
+            .get_mut(&name)
+            .and_then(|known| known.outage.as_mut())
+        {
+            Some(outage) => outage.admit(ledger.probe_candidate(&named.attempt.begin), now),
+            None => Admission::Open,
+        }
+    }
+
+    /// Takes an applied command with its result.
+    pub fn observe(
+        &mut self,
+        command: &Command,
+        result: &Result<Reply, Rejection>,
+        entry: AppliedEntry,
+    ) {
+        match command {
+            // The leader proposes the command again.
+            _ if matches!(result, Ok(Reply::RecordNeeded)) => {}
+            Command::WithRecords(with) => self.observe(&with.command, result, entry),
+            Command::BeginOwnCharge(_) | Command::BeginOwnAttempt(_) => {
+                self.observe_begin(None, false, result, entry);
+            }
+            Command::BeginAtProvider(named) => {
+                let is_probe = named.admission == Admission::Probe;
+                self.observe_begin(Some(&named.provider), is_probe, result, entry);
+            }
+            Command::FinishOwnCharge(finish) | Command::EndOwnFunction(finish)
+                if result.is_ok() =>
+            {
+                self.observe_finish(finish, entry);
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns each provider in the order of the names.
+    pub fn health(&self, wall: WallTime) -> impl Iterator<Item = (Option<&ProviderId>, Health)> {
+        let providers = self.providers.iter();
+        providers.map(move |(name, provider)| (name.as_ref(), provider.health(wall)))
+    }
+
+    /// Returns the name under which a provider's charges count.
+    fn counted_as(&self, provider: Option<&ProviderId>) -> Name {
+        let name = provider.cloned();
+        if name.is_none()
+            || self.providers.len() < PROVIDERS_MAX
+            || self.providers.contains_key(&name)
+        {
+            name
+        } else {
+            ProviderId::new(ALL_PROVIDERS).ok()
+        }
+    }
+
+    fn observe_begin(
+        &mut self,
+        provider: Option<&ProviderId>,
+        is_probe: bool,
+        result: &Result<Reply, Rejection>,
+        entry: AppliedEntry,
+    ) {
+        if self.providers.len() >= PROVIDERS_MAX && !self.providers.contains_key(&provider.cloned())
+        {
+            self.providers
+                .retain(|_, known| known.called_at.ms_until(entry.wall) < NAME_KEPT_MS);
+        }
+        let name = self.counted_as(provider);
+        let provider = self.providers.entry(name.clone()).or_default();
+        provider.called_at = entry.wall;
+        let reason = match result {
+            Ok(Reply::Permitted(permission)) => {
+                return self.observe_permission(name, is_probe, permission, entry);
+            }
+            Ok(Reply::OwnChargeState(state)) => refusal_name(state),
+            Ok(_) | Err(_) => "invalid",
+        };
+        if entry.is_own {
+            *provider.counts.refusals.entry(reason).or_default() += 1;
+        }
+        match &mut provider.outage {
+            Some(outage) if is_probe => outage.drop_probe(entry.now),
+            Some(outage) if reason == "withheld" => outage.withheld_at = Some(entry.wall),
+            Some(_) | None => {}
+        }
+    }
+
+    fn observe_permission(
+        &mut self,
+        name: Name,
+        is_probe: bool,
+        permission: &OwnPermission,
+        entry: AppliedEntry,
+    ) {
+        let invoice = &permission.key.invoice;
+        let known = self.unreported.get(invoice);
+        if known.is_some_and(|known| known.token == permission.token) {
+            // The caller has repeated its Begin.
+            return;
+        }
+        let provider = self.providers.entry(name.clone()).or_default();
+        if entry.is_own {
+            provider.counts.permissions += 1;
+        }
+        if is_probe && let Some(outage) = &mut provider.outage {
+            outage.begin_probe(entry.now);
+        }
+        if self.unreported.len() >= PERMISSIONS_MAX {
+            // No two leases have the same token.
+            let oldest = permission
+                .token
+                .0
+                .saturating_sub(PERMISSIONS_MAX as u64 / 2);
+            self.unreported.retain(|_, known| known.token.0 > oldest);
+        }
+        let unreported = Unreported {
+            key: permission.key.clone(),
+            token: permission.token,
+            provider: name,
+            is_probe,
+        };
+        self.unreported.insert(invoice.clone(), unreported);
+    }
+
+    /// Counts the first report about a permission. Any later one repeats it, or is a look-up.
+    fn observe_finish(&mut self, finish: &FinishOwnCharge, entry: AppliedEntry) {
+        let invoice = &finish.key.invoice;
+        // A holder need not name its token with a payment.
+        let is_of_holder = |known: &Unreported| {
+            known.key == finish.key && [known.token, FencingToken::NONE].contains(&finish.token)
+        };
+        if !self.unreported.get(invoice).is_some_and(is_of_holder) {
+            return;
+        }
+        let reported = self.unreported.remove(invoice);
+        let Some((reported, outcome)) = reported.zip(Outcome::of(&finish.outcome)) else {
+            return;
+        };
+        let Some(provider) = self.providers.get_mut(&reported.provider) else {
+            return;
+        };
+        if entry.is_own {
+            *provider.counts.outcomes.entry(outcome).or_default() += 1;
+        }
+        provider.add_recent(outcome, finish.key.number.get() > 1, entry.wall);
+        provider.follow_outcome(outcome, reported.provider.is_some(), entry.wall);
+        match &mut provider.outage {
+            Some(outage) if reported.is_probe && outcome == Outcome::NotSent => {
+                outage.note_unsent_probe(entry.now);
+            }
+            Some(outage) if reported.is_probe => outage.note_unknown_probe(entry.now),
+            Some(_) | None => {}
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! What people read about an application whose calls of Begin stay refused: the value that it
+//! states, the one that billingd has, and how to bring them together.
+
+use billing_proto::v1::refused_begin::Stated;
+use billing_proto::v1::{self, PersonReason};
+
+use crate::audience::Audience;
+use crate::facts::InvoiceFacts;
+use crate::json::{Json, object};
+use crate::text::{in_quotes, money, quoted, time};
+
+fn refused(state: &InvoiceFacts) -> Option<&v1::RefusedBegin> {
+    let refused = state.own_charge()?.refused_begin.as_ref();
+    refused.filter(|_| state.person_reason() == Some(PersonReason::BeginRefused))
+}
+
+/// Says what the application states and what billingd has, beginning in lower case and without a full
+/// stop. None: the invoice is not listed for that.
+fn difference(state: &InvoiceFacts) -> Option<String> {
+    let refused = refused(state)?;
+    let debt = |minor: i64, currency: &str, customer: &str| {
+        let total = money(minor.unsigned_abs().into(), currency);
+        format!("{total} for customer {}", in_quotes(customer))
+    };
+    Some(match &refused.stated {
+        Some(Stated::AmountMinor(amount)) => format!(
+            "the application asks to charge {}, but {} are due",
+            state.amount_text(*amount),
+            state.amount_text(state.sums().due.cast_signed())
+        ),
+        Some(Stated::Version(version)) => format!(
+            "the application states version {version} of the invoice, but has stated version {} \
+             before",
+            refused.highest_version
+        ),
+        Some(Stated::Debt(stated)) => format!(
+            "the application states a total of {}, but billingd has recorded {}",
+            debt(stated.total_minor, &stated.currency, &stated.customer_id),
+            debt(
+                state.amount_minor(),
+                state.currency_code(),
+                state.customer_id()
+            )
+        ),
+        None => "charges at its provider were paused at each of the application's calls".to_owned(),
+        Some(_) => return None,
+    })
+}
+
+/// Says what a person does, with both values. None: the invoice is not listed for that.
+pub(crate) fn step(audience: Audience, state: &InvoiceFacts) -> Option<String> {
+    let difference = difference(state)?;
+    let id = quoted(state.invoice_id());
+    Some(match (&refused(state)?.stated, audience) {
+        (Some(Stated::AmountMinor(_)), Audience::Clerk) => format!(
+            "Compare the entries here with your books, because {difference}. If an entry is missing \
+             or wrong here, mend it. Otherwise have the application ask for the amount due."
+        ),
+        (Some(Stated::AmountMinor(_)), Audience::Operator) => format!(
+            "{difference}, so compare billingctl invoice get {id} with your books; if an entry is \
+             missing or wrong there, record or undo it; otherwise let the application name the \
+             amount due as amount_minor"
+        ),
+        (Some(Stated::Version(_) | Stated::Debt(_)), Audience::Clerk) => format!(
+            "Find out which is right, because {difference}. Then have the application state the \
+             right invoice under a higher version."
+        ),
+        (Some(Stated::Version(_) | Stated::Debt(_)), Audience::Operator) => format!(
+            "{difference}; if both are the same debt, let the application state the right values \
+             under a higher version; another debt needs an invoice id of its own"
+        ),
+        (None, Audience::Clerk) => format!(
+            "See on the overview whether your provider answers, because {difference}. Once it does, \
+             have the application ask again."
+        ),
+        (None, Audience::Operator) => format!(
+            "{difference}; follow billingctl doctor, and then let the application call charge_once"
+        ),
+        (Some(_), _) => return None,
+    })
+}
+
+impl From<&v1::RefusedBegin> for Json {
+    fn from(refused: &v1::RefusedBegin) -> Json {
+        let stated = match &refused.stated {
+            Some(Stated::AmountMinor(amount)) => {
+                object! { cause: "other_amount", amount_minor: *amount }
+            }
+            Some(Stated::Version(version)) => object! {
+                cause: "outdated", version: *version, highest_version: refused.highest_version,
+            },
+            Some(Stated::Debt(debt)) => object! { cause: "other_debt", debt: debt.clone() },
+            None => object! { cause: "paused" },
+            Some(_) => object! { cause: "unknown" },
+        };
+        stated.merge(object! { since: refused.since.as_ref().map(time) })
+    }
+}
