@@ -238,6 +238,10 @@ async fn resolve(
         Some(key) => key,
         None => newest_key(context.cluster, &invoice_id, charged.as_deref()).await?,
     };
+    let before = match &charged {
+        Some(_) => context.cluster.invoice(&invoice_id).await.ok(),
+        None => None,
+    };
     let word = match charged {
         Some(reference) => Word::Charged(Charged {
             reference,
@@ -265,7 +269,6 @@ async fn resolve(
     } else {
         Action::Resolve(request)
     };
-    let before = context.cluster.invoice(&invoice_id).await.ok();
     let now = match act::send(&client, action.clone()).await {
         Err(Failure::Rejected(Rejection::InvalidArgument { field, bound }))
             if field == "confirmed" =>
@@ -290,6 +293,7 @@ async fn waiver_note(cluster: &Cluster, before: Option<InvoiceFacts>) -> Option<
     let after = cluster.invoice(before.invoice_id()).await.ok()?;
     let waiver = after.undoable().iter().find(|action| {
         matches!(action.kind, ActionKind::Cancellation | ActionKind::Keep)
+            && action.amount > 0
             && before.undoable().iter().all(|known| known.id != action.id)
     })?;
     Some(format!(
