@@ -25,6 +25,7 @@ const GROWING: &[&str] = &[
     "billing/v1/own_charge_stream.proto",
     "billing/v1/replacement.proto",
     "billing/v1/holder.proto",
+    "billing/v1/event.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

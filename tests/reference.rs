@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result, ensure};
 use billing_proto::{
     DESCRIPTORS,
-    status::{CODES, DOMAIN, NOT_APPLIED, OUTCOME_UNKNOWN},
+    status::{CODES, CURSOR_GONE, DOMAIN, NOT_APPLIED, OUTCOME_UNKNOWN},
 };
 use prost::Message;
 use prost_types::{
@@ -298,6 +298,7 @@ The details of an error (`grpc-status-details-bin`, a `google.rpc.Status`) hold 
 |---|---|---|---|
 | `{NOT_APPLIED}` | `UNAVAILABLE`, or `RESOURCE_EXHAUSTED` if a queue or the disks are full | the request was not applied | repeat it |
 | `{OUTCOME_UNKNOWN}` | `UNKNOWN` | the request may have been applied | repeat it if the [call](api.md) is safe to repeat; otherwise read the invoice first |
+| `{CURSOR_GONE}` | `OUT_OF_RANGE` | the cursor of events is too old, or from before a restore | [begin again](events.md#begin-again) |
 | one from the next table | as the table says | the cluster refused the request, and nothing changed | as the table says |
 | none | `UNIMPLEMENTED`, `UNAUTHENTICATED`, `PERMISSION_DENIED` | the request was not applied | correct the client or the connection |
 | none | any other | the request may have been applied | as for `{OUTCOME_UNKNOWN}` |
@@ -314,8 +315,8 @@ In a batch, on a `KeepAlive` stream and on a `Pipeline`, each item has its own
 ## Fields of the refusals
 
 A refusal also carries a `billing.v1.Rejection` in the details, with the fields below. It is empty
-if `OVERLOADED` refuses a new invoice at the leader's `--memory-max`. Only the message then names
-that limit, and the refusal lasts until other invoices are paid.
+with `CURSOR_GONE`, and if `OVERLOADED` refuses a new invoice at the leader's `--memory-max`. Only the
+message names that limit, and the refusal lasts until other invoices are paid.
 
 ";
     page += &table(&["reason", "field", "type", "meaning"], facts);

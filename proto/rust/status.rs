@@ -23,6 +23,8 @@ pub const DOMAIN: &str = "billing.v1";
 pub const NOT_APPLIED: &str = "NOT_APPLIED";
 /// The ErrorInfo reason of a request that reached Raft and may have been applied.
 pub const OUTCOME_UNKNOWN: &str = "OUTCOME_UNKNOWN";
+/// The ErrorInfo reason of a cursor of events that is too old, or from before a restore.
+pub const CURSOR_GONE: &str = "CURSOR_GONE";
 
 /// Metadata of each response and error while a leader is known: the leader's node id in decimal.
 pub const LEADER_ID: &str = "billing-leader-id";
@@ -125,11 +127,27 @@ pub fn disk_full(message: impl Into<String>) -> Status {
 /// refusal without facts, so clients do not repeat the request, and know that nothing changed.
 #[must_use]
 pub fn memory_full(message: impl Into<String>) -> Status {
-    let facts = Any {
+    with_details(Code::ResourceExhausted, message, "OVERLOADED", [no_facts()])
+}
+
+/// Builds the OUT_OF_RANGE error for a cursor of events that no node can continue. It is a refusal
+/// without facts, like [`memory_full`].
+#[must_use]
+pub fn cursor_gone(message: impl Into<String>) -> Status {
+    with_details(Code::OutOfRange, message, CURSOR_GONE, [no_facts()])
+}
+
+/// Whether this is an error of [`cursor_gone`].
+#[must_use]
+pub fn is_cursor_gone(status: &Status) -> bool {
+    Details::of(status).reason.as_deref() == Some(CURSOR_GONE)
+}
+
+fn no_facts() -> Any {
+    Any {
         type_url: REJECTION_TYPE.to_owned(),
         value: Vec::new(),
-    };
-    with_details(Code::ResourceExhausted, message, "OVERLOADED", [facts])
+    }
 }
 
 /// Whether the cluster has refused the request, even if this build cannot read why.

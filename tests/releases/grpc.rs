@@ -11,7 +11,7 @@ use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 use crate::shared::{facts::Facts, features::RELEASES};
 
 /// These files have `non_exhaustive` messages and enums, which may grow.
-const GROWING: [&str; 10] = [
+const GROWING: [&str; 11] = [
     "billing/v1/journal.proto",
     "billing/v1/debt.proto",
     "billing/v1/balance.proto",
@@ -22,6 +22,7 @@ const GROWING: [&str; 10] = [
     "billing/v1/own_charge_stream.proto",
     "billing/v1/replacement.proto",
     "billing/v1/holder.proto",
+    "billing/v1/event.proto",
 ];
 
 /// Adds the members of each message, enum and service. Of the files in `services_only`, it leaves

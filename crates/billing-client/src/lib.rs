@@ -79,6 +79,7 @@ mod copies;
 mod deadline;
 mod debts;
 mod ending;
+mod events;
 mod find_ledger;
 mod guard;
 mod holders;
@@ -119,6 +120,7 @@ pub use billing_types::{AttemptOutcome, FencingToken, Rejection, SessionId, Term
 pub use charges::Begun;
 pub use client::{BuildError, Client, ClientBuilder};
 pub use deadline::Loss;
+pub use events::EventsError;
 pub use guard::{AcquireOptions, LeaseGuard};
 pub use invoices::Submitted;
 pub use own_charge::{

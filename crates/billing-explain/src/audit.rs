@@ -49,7 +49,7 @@ pub(crate) fn event(record: &v1::AuditRecord) -> Option<AuditEvent> {
 }
 
 /// Has no wildcard, so that a new kind of record does not compile until it is listed here.
-fn describe(event: &AuditEvent, invoiced: Option<Currency>) -> String {
+pub(crate) fn describe(event: &AuditEvent, invoiced: Option<Currency>) -> String {
     let sum = |minor: u64, named: Option<Currency>| {
         let currency = named.or(invoiced);
         money(minor.into(), currency.as_ref().map_or("", Currency::as_str))

@@ -1,6 +1,7 @@
 //! Audit records and their hash chain: the hash of each record covers the record before it.
 //! The ledger's `audit_log.rs` stores them.
 
+mod change;
 mod need;
 mod words;
 
@@ -18,6 +19,7 @@ use crate::lost_change::LostChange;
 use crate::reply::{LeaseEvent, LeaseEventKind, ReviewReason};
 use crate::row_question::VoidRowAnswer;
 
+pub use change::NotedChange;
 pub use need::PersonNeeded;
 
 pub type ChainHash = [u8; 32];
@@ -288,7 +290,8 @@ pub enum AuditEvent {
         amount: AmountMinor,
         currency: crate::currency::Currency,
     },
-    /// Without an invoice, it is a need: see [`AuditRecord::person_needed`].
+    /// Without an invoice, it is a need or a change: see [`AuditRecord::person_needed`] and
+    /// [`AuditRecord::noted_change`].
     Postponed {
         reason: Detail,
     },

@@ -4,10 +4,13 @@
 mod balances;
 mod charge_look_up;
 mod charge_script;
+mod events;
 mod export_news;
 mod export_shop;
 mod kills;
 mod later_news_advice;
+mod outage_run;
+mod outages;
 mod own_advice;
 mod own_charge;
 mod own_exports;
@@ -15,3 +18,4 @@ mod own_invoices;
 mod own_needs;
 mod own_payment_advice;
 mod own_sum;
+mod refused_begins;

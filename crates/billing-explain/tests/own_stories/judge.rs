@@ -26,6 +26,8 @@ pub enum Demand {
     AdviceEmptiesTheList,
     UpgradePermitsNoMore,
     InvariantsHold,
+    /// An application that reads only events has the invoice as billingd shows it.
+    EveryChangeHasAnEvent,
 }
 
 pub struct Violation {
@@ -99,6 +101,9 @@ impl World {
         if self.transcript.is_some() {
             let summary = self.summary();
             self.note(|| summary);
+        }
+        if let Some(fault) = &self.node.table.fault {
+            return Demand::EveryChangeHasAnEvent.fail(fault.clone());
         }
         if !self.is_judged() || !self.knows_the_truth() {
             return Ok(());

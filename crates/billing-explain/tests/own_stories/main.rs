@@ -23,6 +23,7 @@ mod node;
 mod provider;
 mod slips;
 mod story;
+mod table;
 mod world;
 
 use std::collections::{BTreeMap, BTreeSet};

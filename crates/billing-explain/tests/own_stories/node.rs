@@ -6,6 +6,8 @@ use std::rc::Rc;
 use billing_core::*;
 use billing_explain::facts::InvoiceFacts;
 
+use crate::table::Table;
+
 pub const INVOICE: &str = "inv";
 /// The invoice with which ours shares transfers.
 pub const OTHER_INVOICE: &str = "other";
@@ -18,6 +20,8 @@ const COMMAND_MS: u64 = 1_100;
 pub struct Node {
     pub ledger: Ledger,
     pub release: u32,
+    /// What an application has made of the events.
+    pub table: Table,
     now_ms: u64,
     /// The invoice since the last command. Building it takes most of a run's time.
     facts: OnceCell<Rc<InvoiceFacts>>,
@@ -28,6 +32,7 @@ impl Node {
         let mut node = Self {
             ledger: Ledger::new(Config::default()),
             release,
+            table: Table::default(),
             now_ms: 0,
             facts: OnceCell::new(),
         };
@@ -71,9 +76,23 @@ impl Node {
         };
         let batch = [(Actor::new("shop").expect("a word"), command)];
         let mut applied = self.ledger.apply(stamp, &batch);
+        if self.release >= release::EVENTS {
+            self.announce_needs(stamp);
+            self.table.follow(&self.ledger, &invoice_id());
+        }
         self.facts.take();
         assert_eq!(applied.failed_self_checks, []);
         applied.results.remove(0)
+    }
+
+    /// Does what the leader does every few seconds, for the needs that time alone causes.
+    fn announce_needs(&mut self, stamp: Stamp) {
+        let news = self.ledger.unannounced(stamp.wall).flatten();
+        let ids: Vec<InvoiceId> = news.map(|(id, _)| id.clone()).collect();
+        if !ids.is_empty() {
+            let batch = [(Actor::ledger(), Command::AnnounceNeeds(ids))];
+            self.ledger.apply(stamp, &batch);
+        }
     }
 
     /// Sends an operator's action, and confirms it if the ledger asks.

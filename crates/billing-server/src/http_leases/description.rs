@@ -27,6 +27,8 @@ const COMMON_ERRORS: [(&str, &str); 7] = [
     ),
     ("503", "Repeat the request at another node."),
 ];
+/// Those of them that only a request with a body gets.
+const BODY_ERRORS: [&str; 2] = ["413", "415"];
 
 /// Adds the title, the bearer token and the error responses that all routes have in common.
 pub fn with_common_parts(mut description: OpenApi) -> OpenApi {
@@ -38,8 +40,11 @@ pub fn with_common_parts(mut description: OpenApi) -> OpenApi {
     let no_scopes: [&str; 0] = [];
     description.security = Some(vec![SecurityRequirement::new("token", no_scopes)]);
     let paths = description.paths.paths.values_mut();
-    for operation in paths.filter_map(|path| path.post.as_mut()) {
+    for operation in paths.flat_map(|path| path.post.iter_mut().chain(&mut path.get)) {
         for (status, text) in COMMON_ERRORS {
+            if operation.request_body.is_none() && BODY_ERRORS.contains(&status) {
+                continue;
+            }
             let content = Content::new(Some(Ref::from_schema_name("Problem")));
             let response = ResponseBuilder::new()
                 .description(text)

@@ -7,6 +7,7 @@ mod charge_bodies;
 mod charge_routes;
 mod charge_state;
 mod description;
+mod event_routes;
 mod guard;
 mod invoice_routes;
 mod json;
@@ -26,12 +27,13 @@ use problem::{Code, Problem};
 pub(crate) use services::Limits;
 use services::Services;
 
-/// Serves `/v1/leases/`, `/v1/charges/` and `/openapi.json`. `options` has the host names under
-/// which the web UI answers.
+/// Serves `/v1/leases/`, `/v1/charges/`, `/v1/events` and `/openapi.json`. `options` has the host
+/// names under which the web UI answers.
 pub(crate) fn router(serving: &Serving, options: Options, limits: Limits) -> Router {
     let (routes, description) = routes::all()
         .merge(charge_routes::all())
         .merge(invoice_routes::all())
+        .merge(event_routes::all())
         .split_for_parts();
     let description = description::with_common_parts(description);
     let describe = move || async move { json::response(&description) };

@@ -74,6 +74,7 @@ pub enum Code {
     Unavailable,
     OutcomeUnknown,
     OtherLedger,
+    CursorGone,
 }
 
 impl Code {
@@ -91,7 +92,7 @@ impl Code {
             | Self::TooEarly
             | Self::RequestIdReused
             | Self::Refused => StatusCode::CONFLICT,
-            Self::LeaseEnded => StatusCode::GONE,
+            Self::LeaseEnded | Self::CursorGone => StatusCode::GONE,
             Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             Self::UnsupportedMediaType => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::OtherLedger => StatusCode::MISDIRECTED_REQUEST,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
 use billing_access::{Access, Origin};
+use billing_proto::v1::event_service_client::EventServiceClient;
 use billing_proto::v1::invoice_service_client::InvoiceServiceClient;
 use billing_proto::v1::lease_service_client::LeaseServiceClient;
 use billing_proto::v1::own_charge_service_client::OwnChargeServiceClient;
@@ -133,6 +134,11 @@ impl HttpCaller {
     /// A client for requests from [`HttpCaller::request`].
     pub fn own_invoices(&self) -> OwnInvoiceServiceClient<ClientApi> {
         OwnInvoiceServiceClient::new(self.services.api.clone())
+    }
+
+    /// A client for requests from [`HttpCaller::request`].
+    pub fn events(&self) -> EventServiceClient<ClientApi> {
+        EventServiceClient::new(self.services.api.clone())
     }
 
     /// Adds the caller's identity to a message.

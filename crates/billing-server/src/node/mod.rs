@@ -120,6 +120,11 @@ impl Node {
         self.running.node.replica.state().ledger.ledger_name()
     }
 
+    /// The name of the cluster. Each restore gives it another one.
+    pub(crate) fn cluster_name(&self) -> &str {
+        &self.running.node.me.cluster
+    }
+
     /// Whether this node has the invoice in memory, and workers may charge it.
     pub(crate) fn is_of_workers(&self, invoice: &billing_core::InvoiceId) -> bool {
         let state = self.running.node.replica.state();

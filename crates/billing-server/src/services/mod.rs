@@ -12,10 +12,13 @@ mod batch;
 pub(crate) mod caller;
 mod charge;
 mod charge_stream;
+mod clerk_news;
 mod cluster;
 mod collection;
 mod commands;
 mod debt;
+mod event;
+mod event_page;
 mod expired;
 mod failures;
 mod find_ids;
@@ -48,7 +51,7 @@ mod workers;
 use std::sync::Arc;
 
 use billing_access::Access;
-use tokio::sync::{Mutex, watch::Receiver};
+use tokio::sync::{Mutex, Semaphore, watch::Receiver};
 use tonic::service::RoutesBuilder;
 
 use crate::readiness::Readiness;
@@ -73,6 +76,7 @@ pub fn routes(
         access,
         reporting: Mutex::default(),
         workers: Default::default(),
+        event_waiters: Semaphore::new(event::EVENT_WAITERS_MAX),
     });
     billing_rpc::client_routes(billing_rpc::ClientServices {
         leases: services.clone(),
@@ -82,6 +86,7 @@ pub fn routes(
         charge_streams: services.clone(),
         own_payments: services.clone(),
         own_invoices: services.clone(),
+        events: services.clone(),
         balances: services.clone(),
         debts: services.clone(),
         journals: services.clone(),

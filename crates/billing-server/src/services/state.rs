@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use billing_access::Access;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{Mutex, Semaphore, watch};
 
 use super::backend::Backend;
 use super::searches::Searches;
@@ -22,4 +22,6 @@ pub struct Services {
     /// Lets one collection report at a time keep a copy of the ledger.
     pub reporting: Mutex<()>,
     pub workers: AnnouncedWorkers,
+    /// Has a permit for each caller that may wait for events.
+    pub event_waiters: Semaphore,
 }

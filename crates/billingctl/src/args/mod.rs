@@ -8,6 +8,7 @@ mod charge_run;
 mod cluster;
 mod dev;
 mod doctor;
+mod events;
 mod help;
 mod invoice;
 mod lease;
@@ -37,6 +38,7 @@ pub use charge_run::Run;
 pub use cluster::{Add, Backup, Cluster, PauseProvider, Promote, Remove, Restore};
 pub use dev::Dev;
 pub use doctor::Doctor;
+pub use events::Events;
 pub use invoice::{
     Answer, Cancel, Correct, Credit, Defer, Entry, Generate, Invoice, List, Paid, Preview,
     Refunded, Retry, Returned, Split, Submit, Undo,
@@ -237,6 +239,7 @@ pub enum Noun {
     /// Leases: the exclusive right to work on an invoice.
     #[command(subcommand)]
     Lease(Lease),
+    Events(Events),
     /// The audit log: every change, in a hash chain.
     #[command(subcommand)]
     Audit(Audit),

@@ -20,6 +20,7 @@ mod defer;
 mod dev;
 mod doctor;
 mod entry;
+mod events;
 mod explain;
 mod export;
 mod hold;
@@ -84,6 +85,7 @@ pub async fn run(cli: Cli, env: Env, streams: &mut Streams<'_>) -> Result<Exit, 
         Noun::Source(verb) => source::run(context, verb).await,
         Noun::Charge(verb) => charge::run(context, verb).await,
         Noun::Cluster(verb) => cluster::run(context, verb).await,
+        Noun::Events(args) => events::run(context, args).await,
         Noun::Audit(verb) => audit::run(context, verb).await,
         Noun::Token(verb) => token::run(verb, global.output, &context.env, context.streams),
         Noun::Whoami => token::whoami(context).await,

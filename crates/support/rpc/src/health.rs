@@ -10,7 +10,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 /// The names for a health check; the empty name stands for the whole node.
-pub const SERVICES: [&str; 17] = [
+pub const SERVICES: [&str; 18] = [
     "billing.v1.LeaseService",
     "billing.v1.InvoiceService",
     "billing.v1.ChargeService",
@@ -18,6 +18,7 @@ pub const SERVICES: [&str; 17] = [
     "billing.v1.OwnChargeStreamService",
     "billing.v1.OwnPaymentService",
     "billing.v1.OwnInvoiceService",
+    "billing.v1.EventService",
     "billing.v1.BalanceService",
     "billing.v1.DebtService",
     "billing.v1.JournalService",

@@ -55,6 +55,7 @@ fn roles_for(method: &str) -> Option<&'static [Role]> {
         | "WatchLeases"
         | "GetInvoice"
         | "GetOwnInvoice"
+        | "ReadEvents"
         | "ListInvoices"
         | "FindInvoices"
         | "GetInvoiceHistory"
@@ -127,9 +128,6 @@ pub fn stricter_name(command: &Command) -> Option<&'static str> {
         Command::ReportPaymentOfDay(report) if report.news.is_checked => {
             Some("ReportPayment with checked")
         }
-        Command::ReportPayment(_) | Command::ReportPaymentOfDay(_) => {
-            Some("ReportPayment without checked")
-        }
         Command::LowerDispute(_) => Some("ReportOnPayment of a reversal"),
         _ => None,
     }
@@ -194,6 +192,10 @@ pub fn permit(caller: &Principal, method: &str) -> Result<(), Status> {
     let needs = match method {
         // The requests that would follow may need more than the stream does.
         "Pipeline" => "every request needs a role".to_owned(),
+        _ if needs_all && CLERK_METHODS.contains(&method) => format!(
+            "{method} needs the role charger, or the roles {}, or the role clerk",
+            needed.join(" and ")
+        ),
         _ if needs_all => format!(
             "{method} needs the role charger, or the roles {}",
             needed.join(" and ")

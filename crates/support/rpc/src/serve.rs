@@ -10,7 +10,7 @@ use billing_proto::raft::{Payload, Relayed, raft_service_server as raft};
 use billing_proto::v1::{
     self, balance_service_server as balance, charge_service_server as charge,
     cluster_service_server as cluster, collection_service_server as collection,
-    debt_service_server as debt, holder_service_server as holder,
+    debt_service_server as debt, event_service_server as event, holder_service_server as holder,
     invoice_service_server as invoice, journal_service_server as journal,
     lease_service_server as lease, node_service_server as node,
     own_charge_service_server as own_charge, own_charge_stream_service_server as charge_stream,
@@ -83,6 +83,7 @@ pub struct ClientServices {
     pub charge_streams: ChargeStreamHandler,
     pub own_payments: Arc<dyn own_payment::OwnPaymentService>,
     pub own_invoices: Arc<dyn own_invoice::OwnInvoiceService>,
+    pub events: Arc<dyn event::EventService>,
     pub balances: Arc<dyn balance::BalanceService>,
     pub debts: Arc<dyn debt::DebtService>,
     pub journals: Arc<dyn journal::JournalService>,
@@ -123,6 +124,7 @@ pub fn client_routes(services: ClientServices) -> RoutesBuilder {
     add!(own_invoice::OwnInvoiceServiceServer::new(
         services.own_invoices
     ));
+    add!(event::EventServiceServer::new(services.events));
     add!(balance::BalanceServiceServer::new(services.balances));
     add!(debt::DebtServiceServer::new(services.debts));
     add!(journal::JournalServiceServer::new(services.journals));

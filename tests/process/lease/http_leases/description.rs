@@ -19,6 +19,9 @@ def before_call(context, case, **options):
     wait = case.body.get("wait_ms") if isinstance(case.body, dict) else None
     if type(wait) is int and 0 < wait <= 300_000:
         case.body["wait_ms"] = 1
+    wait = str((case.query or {}).get("wait_ms"))
+    if wait.isascii() and wait.isdigit() and 0 < int(wait) <= 60_000:
+        case.query["wait_ms"] = 1
 "#;
 
 const COPY: &str = concat!(
@@ -74,5 +77,5 @@ async fn the_answers_fit_the_openapi_file() -> Result<()> {
     command.args(["--checks", "all"]);
     // No schema knows the tokens that were granted, or counts the bytes of an id.
     command.args(["--exclude-checks", "positive_data_acceptance"]);
-    run(&mut command)?.expect(0, &["Tested: 14"]).map(drop)
+    run(&mut command)?.expect(0, &["Tested: 15"]).map(drop)
 }

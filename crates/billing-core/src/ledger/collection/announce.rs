@@ -1,13 +1,14 @@
-//! Writes to the audit log that an invoice needs a person, once for each reason. Applications read
-//! these records as events.
+//! Writes to the audit log that an invoice needs a person, once for each reason, and when that ends.
+//! Applications read these records as events.
 //!
 //! A reason that a command causes is announced with that command. Time and the absence of workers
 //! cause the others, so the leader looks for those and proposes `AnnounceNeeds`.
 
-use crate::audit::PersonNeeded;
+use crate::audit::{NotedChange, PersonNeeded};
 use crate::collection::{Collection, PersonReason};
 use crate::ids::InvoiceId;
 use crate::ledger::Ledger;
+use crate::ledger::legacy::Addition;
 use crate::ledger::record::state::Invoice;
 use crate::reply::Reply;
 
@@ -34,11 +35,14 @@ impl Ledger {
         let case_of = |id| {
             let invoice = self.invoice(id)?;
             let case = self.collection(invoice, &workers, wall);
-            // A reason that must wait still ends the one before it.
+            // A reason that must wait still ends the one before it. An own invoice does not wait
+            // then, because its application would hear that no person is needed.
+            let follows_need =
+                self.has_own_events(invoice) && invoice.extension.announced.is_some();
             let reason = case
                 .and_then(Collection::reason)
-                .filter(|reason| is_wanted(*reason));
-            (invoice.has_news(case) && reason != invoice.extension.announced)
+                .filter(|reason| follows_need || is_wanted(*reason));
+            (self.has_news(invoice, case) && reason != invoice.extension.announced)
                 .then_some((id, reason))
         };
         let news: Vec<_> = ids.iter().filter_map(case_of).collect();
@@ -46,22 +50,30 @@ impl Ledger {
         for (id, reason) in news {
             self.with_existing_invoice(id, |ledger, invoice| {
                 let before = std::mem::replace(&mut invoice.change().extension.announced, reason);
-                if let Some(reason) = reason.filter(|reason| before != Some(*reason)) {
-                    let invoice = id.clone();
-                    ledger.append_ledger_audit(PersonNeeded::new(invoice, reason).event());
+                match reason {
+                    _ if before == reason => {}
+                    Some(reason) => {
+                        ledger.append_ledger_audit(PersonNeeded::new(id.clone(), reason).event());
+                    }
+                    None if ledger.has(Addition::Events) => {
+                        ledger.append_ledger_audit(NotedChange::NeedEnded.event(id));
+                    }
+                    None => {}
                 }
             });
         }
         self.context.actor = sender;
         self.context.changed_debts.clear();
     }
-}
 
-impl Invoice {
-    /// Whether `case` begins or ends a need. A running payment ends none, because workers try an
-    /// invoice with a lasting problem again and again.
-    pub(super) fn has_news(&self, case: Option<Collection>) -> bool {
-        case != Some(Collection::Running)
-            && case.and_then(Collection::reason) != self.extension.announced
+    /// Whether `case` begins or ends a need of the invoice. A worker's running payment ends none,
+    /// because workers try an invoice with a lasting problem again and again.
+    pub(super) fn has_news(&self, invoice: &Invoice, case: Option<Collection>) -> bool {
+        (case != Some(Collection::Running) || self.has_own_events(invoice))
+            && case.and_then(Collection::reason) != invoice.extension.announced
+    }
+
+    fn has_own_events(&self, invoice: &Invoice) -> bool {
+        invoice.has_own_charges() && self.has(Addition::Events)
     }
 }

@@ -91,7 +91,7 @@ impl Ledger {
         self.invoices.plain_values().map(move |invoice| {
             let invoice = invoice?;
             let case = self.collection(invoice, &workers, wall);
-            invoice.has_news(case).then_some((&invoice.id, case))
+            self.has_news(invoice, case).then_some((&invoice.id, case))
         })
     }
 

@@ -34,7 +34,7 @@ mod goodwill;
 mod lost_changes;
 mod movements;
 mod next_step;
-mod own_sum;
+pub(super) mod own_sum;
 mod payers;
 mod purposes;
 mod refunds;

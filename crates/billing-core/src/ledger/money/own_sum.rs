@@ -192,7 +192,7 @@ fn covered_at(book: &Book, returned: &Returned, position: usize) -> i64 {
 
 /// Returns how much this return takes from the invoice: no more than the earlier returns and the
 /// shares have left of its payment.
-pub(super) fn lost_here(book: &Book, returned: &Line) -> u64 {
+pub(crate) fn lost_here(book: &Book, returned: &Line) -> u64 {
     let Some(payment) = returned.kind().payment().and_then(|id| book.line(id)) else {
         return 0;
     };

@@ -175,7 +175,7 @@ impl Ledger {
 
 impl Invoice {
     /// Refuses an invoice that another program has stated, unless a Begin has taken it over.
-    fn check_is_own(&self) -> Result<(), Rejection> {
+    pub(super) fn check_is_own(&self) -> Result<(), Rejection> {
         self.check_not_for_workers()?;
         let awaited = self.extension.awaited.as_ref();
         let is_of_table = awaited.is_some_and(|awaited| awaited.owner == Some(Owner::Source));

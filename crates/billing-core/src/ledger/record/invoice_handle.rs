@@ -154,7 +154,9 @@ impl Ledger {
         mut taken: InvoiceHandle,
         rule: impl FnOnce(&mut Self, &mut InvoiceHandle) -> T,
     ) -> T {
+        self.keep_view_before(&taken);
         let result = rule(self, &mut taken);
+        self.note_if_newly_own(&taken);
         self.give_back(taken);
         result
     }

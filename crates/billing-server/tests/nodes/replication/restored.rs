@@ -1,6 +1,6 @@
 //! Clusters restored from a backup: when their nodes take part, and what a repeated restore can do.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -181,22 +181,28 @@ fn write_backup(path: &std::path::Path, upgrade: Option<FinishUpgrade>) -> Resul
         let applied = ledger.apply(stamp, &[(Actor::ledger(), Command::StartRelease(upgrade))]);
         ensure!(applied.results.iter().all(Result::is_ok));
     }
+    Ok(fs::write(path, backup_of(&ledger, stamp.wall)?)?)
+}
+
+/// The bytes of a backup of this ledger, whose id is `demo`.
+pub fn backup_of(ledger: &Ledger, wall: WallTime) -> Result<Vec<u8>> {
     let (mut composer, first) = Composer::begin(v1::BackupHeader {
         ledger_format: u32::from(Ledger::FORMAT),
         ledger_id: "demo".to_owned(),
         applied_index: 7,
-        wall_time: Some(convert::timestamp(stamp.wall)),
+        wall_time: Some(convert::timestamp(wall)),
         state_hash: ledger.state_hash().to_vec(),
         ..Default::default()
     });
     let mut bytes = Vec::new();
     ledger.write_to(&mut bytes)?;
-    let mut file = File::create(path)?;
+    let mut file = Vec::new();
     backup::write(&mut file, &first)?;
     for piece in bytes.chunks(backup::CHUNK_BYTES_MAX) {
         backup::write(&mut file, &composer.chunk(piece.to_vec()))?;
     }
-    Ok(backup::write(&mut file, &composer.end())?)
+    backup::write(&mut file, &composer.end())?;
+    Ok(file)
 }
 
 #[tokio::test]

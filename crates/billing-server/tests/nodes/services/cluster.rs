@@ -146,6 +146,7 @@ async fn reflection_names_every_service_in_both_versions() -> Result<()> {
         "billing.v1.ClusterService",
         "billing.v1.CollectionService",
         "billing.v1.DebtService",
+        "billing.v1.EventService",
         "billing.v1.HolderService",
         "billing.v1.InvoiceService",
         "billing.v1.JournalService",

@@ -14,7 +14,6 @@ mod checks;
 mod debits;
 mod debt;
 mod error;
-mod event_details;
 mod events;
 mod exact;
 mod higher_call;

@@ -338,6 +338,7 @@ fn workers_have_waited(shop: &Shop, kept: usize) -> Result<()> {
         .iter()
         .map(|seen| &seen.record)
         .filter(|record| record.person_needed().is_none() && record.decision().is_none())
+        .filter(|record| record.noted_change().is_none())
         .find(|record| {
             matches!(
                 record.what,

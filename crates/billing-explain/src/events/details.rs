@@ -5,7 +5,7 @@
 
 use billing_types::{AmountMinor, AuditEvent, AuditRecord, Currency, CustomerId, DeclineCode};
 
-use super::events::{EntryAmount, Event, EventKind, time};
+use super::{EntryAmount, Event, EventKind, time};
 
 /// A debt as its owner has stated it.
 struct StatedDebt<'a> {
@@ -14,34 +14,32 @@ struct StatedDebt<'a> {
     currency: Currency,
 }
 
-impl Event {
-    /// Fills the fields that are as of the event. `history` has the invoice's records, oldest
-    /// first, and the event's record is at the position `own`.
-    pub(super) fn add_details(&mut self, history: &[AuditRecord], own: usize) {
-        let record = &history[own];
-        self.add_debt(&history[..=own]);
-        self.entry = entry_amount(history, own);
-        match self.kind {
-            EventKind::Declined => {
-                self.reason.clone_from(&self.reference);
-                self.attempt = record.key.as_ref().map(|key| key.number.get());
-                self.next_attempt_at = next_attempt_ms(history, own).map(time);
-            }
-            EventKind::Failed => {
-                self.reason = last_refusal(&history[..own]).map(ToString::to_string);
-            }
-            EventKind::Paid => self.first = is_first_paid(&history[..own]),
-            _ => {}
+/// Fills the fields that are as of the event. `history` has the invoice's records, oldest
+/// first, and the event's record is at the position `own`.
+pub fn add_details(event: &mut Event, history: &[AuditRecord], own: usize) {
+    let record = &history[own];
+    add_debt(event, &history[..=own]);
+    event.entry = entry_amount(history, own);
+    match event.kind {
+        EventKind::Declined => {
+            event.reason.clone_from(&event.reference);
+            event.attempt = record.key.as_ref().map(|key| key.number.get());
+            event.next_attempt_at = next_attempt_ms(history, own).map(time);
         }
+        EventKind::Failed => {
+            event.reason = last_refusal(&history[..own]).map(ToString::to_string);
+        }
+        EventKind::Paid => event.first = is_first_paid(&history[..own]),
+        _ => {}
     }
+}
 
-    /// Fills the customer and the amount with the debt that stands after these records.
-    pub(super) fn add_debt(&mut self, records: &[AuditRecord]) {
-        if let Some(debt) = stated_debt(records) {
-            self.customer = Some(debt.customer.to_string());
-            self.amount_minor = Some(debt.amount.get());
-            self.currency = Some(debt.currency.to_string());
-        }
+/// Fills the customer and the amount with the debt that stands after these records.
+pub fn add_debt(event: &mut Event, records: &[AuditRecord]) {
+    if let Some(debt) = stated_debt(records) {
+        event.customer = Some(debt.customer.to_string());
+        event.amount_minor = Some(debt.amount.get());
+        event.currency = Some(debt.currency.to_string());
     }
 }
 
@@ -118,7 +116,7 @@ fn next_attempt_ms(history: &[AuditRecord], own: usize) -> Option<u64> {
 }
 
 /// Returns the amount of the entry or the dispute that the record at `own` records or corrects.
-fn entry_amount(history: &[AuditRecord], own: usize) -> Option<EntryAmount> {
+pub(super) fn entry_amount(history: &[AuditRecord], own: usize) -> Option<EntryAmount> {
     let (amount_minor, currency) = match &history[own].what {
         AuditEvent::EntryRecorded {
             amount, currency, ..
@@ -163,12 +161,13 @@ fn payment_amount(history: &[AuditRecord], own: usize) -> Option<EntryAmount> {
 
 #[cfg(test)]
 mod tests {
-    use anyhow::Result;
     use billing_types::{
         Actor, CHAIN_START, ClusterTime, FencingToken, Reference, ReviewReason, WallTime,
     };
 
     use super::*;
+
+    type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
     fn history(events: &[&AuditEvent]) -> Vec<AuditRecord> {
         let record = |what: &&AuditEvent| AuditRecord {
