@@ -91,6 +91,7 @@ impl Backend {
         if let Some(name) = billing_rpc::stricter_name(&command) {
             caller.permit(name)?;
         }
+        let command = caller.limit_checked_news(command);
         if caller.is_only_charger() {
             Box::pin(self.check_archived_for_charger(&command)).await?;
         }

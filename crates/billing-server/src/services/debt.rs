@@ -38,7 +38,8 @@ impl DebtService for Services {
         &self,
         request: Request<v1::PreviewChangeRequest>,
     ) -> Result<Response<v1::PreviewChangeResponse>, Status> {
-        let response = preview_change(&self.backend, request.into_inner()).await?;
+        let caller = caller::Caller::new(request.extensions());
+        let response = preview_change(&self.backend, &caller, request.into_inner()).await?;
         Ok(Response::new(response))
     }
 }

@@ -9,17 +9,20 @@ use billing_proto::{balance, debt, status, v1};
 use tonic::Status;
 
 use super::backend::Backend;
+use super::caller::Caller;
 use super::commands::LedgerRequest;
 use super::failures::{disk_failed, out_of_bounds};
 
 /// Answers PreviewChange with the effect that a command would have. Changes nothing.
 pub async fn preview_change(
     backend: &Backend,
+    caller: &Caller,
     request: v1::PreviewChangeRequest,
 ) -> Result<v1::PreviewChangeResponse, Status> {
     let wanted = request.read.unwrap_or_default();
     let ids = balance::invoice_ids(&wanted).map_err(out_of_bounds)?;
-    let mut command = command(request.change, &|| backend.draw_id()).map_err(out_of_bounds)?;
+    let command = command(request.change, &|| backend.draw_id()).map_err(out_of_bounds)?;
+    let mut command = caller.limit_checked_news(command);
     let read = backend.read(wanted.stale_ok, Ledger::clone).await?;
     let mut copy = read.value;
     let applied_index = read.applied_index;

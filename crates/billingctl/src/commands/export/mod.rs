@@ -7,16 +7,19 @@ mod matching;
 mod news;
 mod period;
 mod report;
+mod role;
 mod search;
 
 use std::{
+    cell::RefCell,
     collections::{BTreeMap, BTreeSet, HashMap},
     path::Path,
 };
 
 use billing_client::PaymentNews;
 use billing_explain::typed::TimeArg;
-use billing_proto::v1::{ChargeReason, ResolveByExportRequest};
+use billing_proto::v1::{ChargeReason, ChargeState, ResolveByExportRequest};
+use billing_types::Rejection;
 use jiff::{Timestamp, ZonedDateTime};
 
 use self::{
@@ -85,6 +88,8 @@ pub async fn run(
         period::check_file(&name, &export)?;
     }
     let known = Known::read(context.cluster, &export.lines, period).await?;
+    let caller = context.cluster.client().await?.identity().await?;
+    role::check(&caller, period.is_some(), known.has_later_news)?;
     if let Some(period) = period {
         let lacking = lacking_payments(context.cluster, &known, &export.lines, period).await?;
         period::check_payments(&name, &lacking)?;
@@ -118,17 +123,7 @@ pub async fn run(
         sent = plan.end_attempts(&context, period, &evidence).await;
     }
     let mut report = plan.report;
-    for item in &mut report.items {
-        if matches!(
-            item.outcome,
-            Outcome::WouldRecord | Outcome::WouldKeep | Outcome::WouldEnd
-        ) {
-            item.explain(
-                Outcome::Unknown,
-                Message::new("the command ended early", ""),
-            );
-        }
-    }
+    report.note_unsent();
     report.print(context.printer(), format, false)?;
     sent.map_err(|problem| {
         let again = "run the same file again: what is recorded stays as it is";
@@ -366,40 +361,25 @@ impl Plan {
         let client = &context.cluster.client().await?;
         let invoices: Vec<_> = std::mem::take(&mut self.news).into_values().collect();
         let count = invoices.len() as u64;
+        let items = &RefCell::new(&mut self.report.items);
         let send = |all: Vec<(usize, PaymentNews)>| async move {
             let mut answers = Vec::new();
-            for (item, news) in all {
+            let mut sent = Ok(());
+            for (place, news) in all {
                 match or_rejection(client.report_payment(news).await) {
-                    Ok(answer) => answers.push((item, answer)),
-                    Err(failure) if answers.is_empty() => return Err(failure.into()),
+                    Ok(answer) => answers.push((place, answer)),
                     Err(failure) => {
-                        return Err(Problem::unknown(Problem::from(failure).what(), ""));
+                        sent = Err(items.borrow_mut()[place].note_failure(failure));
+                        break;
                     }
                 }
             }
-            Ok(answers)
+            note_answers(&mut items.borrow_mut(), answers);
+            sent
         };
         let mut progress = context.progress(Some(count));
         let mut done = 0;
-        let sent = call_each(invoices, send, |answers| {
-            let needs_person = answers.last().is_some_and(|(_, answer)| {
-                matches!(answer, Ok(state) if state.reason() == ChargeReason::NeedsPerson)
-            });
-            for (place, answer) in answers {
-                let item = &mut self.report.items[place];
-                match answer {
-                    Ok(_) if item.outcome == Outcome::Unchanged => {}
-                    Ok(_) if item.outcome == Outcome::WouldKeep => item.outcome = Outcome::Kept,
-                    Ok(_) if needs_person => {
-                        let next =
-                            format!("billingctl invoice explain {}", quoted(&item.invoice_id));
-                        item.outcome = Outcome::Recorded;
-                        item.note = format!("the invoice needs a person: {next}");
-                    }
-                    Ok(_) => item.outcome = Outcome::Recorded,
-                    Err(rejection) => item.explain(Outcome::Refused, explained(&rejection)),
-                }
-            }
+        let sent = call_each(invoices, send, |()| {
             done += 1;
             progress.update(done, &format!("{done} of {count} invoices"));
         })
@@ -435,19 +415,42 @@ impl Plan {
             request.evidence = evidence.to_owned();
             requests.push((ending.item, request));
         }
-        let end = |(item, request)| async move {
-            Ok((item, or_rejection(client.resolve_by_export(request).await)?))
-        };
-        call_each(requests, end, |(place, answer): (usize, _)| {
-            let item = &mut self.report.items[place];
+        let items = &RefCell::new(&mut self.report.items);
+        let end = |(place, request): (usize, _)| async move {
+            let answer = or_rejection(client.resolve_by_export(request).await);
+            let item = &mut items.borrow_mut()[place];
             match answer {
-                Ok(state) if state.reason() == ChargeReason::Paid => {
+                Ok(Ok(state)) if state.reason() == ChargeReason::Paid => {
                     item.explain(Outcome::Ended, Message::new(state.message, ""));
                 }
-                Ok(_) => item.explain(Outcome::Ended, Message::new("not charged", "")),
-                Err(rejection) => item.explain(Outcome::Left, explained(&rejection)),
+                Ok(Ok(_)) => item.explain(Outcome::Ended, Message::new("not charged", "")),
+                Ok(Err(rejection)) => item.explain(Outcome::Left, explained(&rejection)),
+                Err(failure) => return Err(item.note_failure(failure)),
             }
-        })
-        .await
+            Ok(())
+        };
+        call_each(requests, end, drop).await
+    }
+}
+
+/// Gives the lines of one invoice the outcomes that the cluster has answered. Each `usize` is a
+/// position in `items`.
+fn note_answers(items: &mut [Item], answers: Vec<(usize, Result<ChargeState, Rejection>)>) {
+    let needs_person = answers.last().is_some_and(
+        |(_, answer)| matches!(answer, Ok(state) if state.reason() == ChargeReason::NeedsPerson),
+    );
+    for (place, answer) in answers {
+        let item = &mut items[place];
+        match answer {
+            Ok(_) if item.outcome == Outcome::Unchanged => {}
+            Ok(_) if item.outcome == Outcome::WouldKeep => item.outcome = Outcome::Kept,
+            Ok(_) if needs_person => {
+                let next = format!("billingctl invoice explain {}", quoted(&item.invoice_id));
+                item.outcome = Outcome::Recorded;
+                item.note = format!("the invoice needs a person: {next}");
+            }
+            Ok(_) => item.outcome = Outcome::Recorded,
+            Err(rejection) => item.explain(Outcome::Refused, explained(&rejection)),
+        }
     }
 }

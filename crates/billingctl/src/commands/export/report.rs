@@ -2,9 +2,12 @@
 
 use std::io;
 
+use billing_client::Failure;
+
 use crate::{
     args::Format,
     commands::lines::broken_json,
+    failure::{Problem, one_line},
     invoices::Broken,
     output::{Json, Printer, Row, json::object},
     refusal::Message,
@@ -31,7 +34,7 @@ pub enum Outcome {
     Outside,
     /// The period covers the attempt, and it stays unknown all the same.
     Left,
-    /// The command ended before the cluster had answered.
+    /// The cluster's answer is lost, so the change may have been made.
     Unknown,
 }
 
@@ -73,6 +76,24 @@ impl Item {
             "" => message.what,
             next => format!("{}; {next}", message.what),
         };
+    }
+
+    /// Notes that the item's call has failed, and returns the problem that ends the command.
+    pub fn note_failure(&mut self, failure: Failure) -> Problem {
+        let outcome = match failure {
+            Failure::Unknown(_) => Outcome::Unknown,
+            Failure::Rejected(_) | Failure::NotApplied(_) => self.outcome_without_effect(),
+        };
+        self.explain(outcome, Message::new(one_line(&failure), ""));
+        failure.into()
+    }
+
+    fn outcome_without_effect(&self) -> Outcome {
+        if self.line.is_some() {
+            Outcome::Refused
+        } else {
+            Outcome::Left
+        }
     }
 }
 
@@ -125,6 +146,19 @@ pub struct Report {
 }
 
 impl Report {
+    /// Gives an outcome to each item that the command has not sent, because an error has ended it.
+    pub fn note_unsent(&mut self) {
+        for item in &mut self.items {
+            if matches!(
+                item.outcome,
+                Outcome::WouldRecord | Outcome::WouldKeep | Outcome::WouldEnd
+            ) {
+                let note = Message::new("not sent, because the command ended early", "");
+                item.explain(item.outcome_without_effect(), note);
+            }
+        }
+    }
+
     pub fn count(&self, outcomes: &[Outcome]) -> u64 {
         let items = self.items.iter();
         items
