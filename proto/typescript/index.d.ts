@@ -16,6 +16,12 @@ export interface ClientOptions {
   /** The name that operators see. Give each process its own. Default: process id and host. */
   holder?: Id | undefined;
   /**
+   * Your name for the payment provider, the same in all instances: 1 to 64 printable ASCII
+   * characters without spaces. The cluster then pauses new attempts during that provider's outage.
+   * Default: it notices no outage.
+   */
+  provider?: string | undefined;
+  /**
    * How long a call tries to reach a node. A call that waits for its turn fails only once no node
    * has answered this client for so long. Default: 10,000.
    */
@@ -73,6 +79,8 @@ export interface ChargeOptions {
   amountMinor?: Amount | undefined;
   /** The name that operators see. Default: the client's. */
   holder?: Id | undefined;
+  /** Your name for the payment provider that `send` calls. Default: the client's. */
+  provider?: string | undefined;
   /** How long the invoice's lease lasts without a renewal: 1,000 to 300,000. Default: 30,000. */
   ttlMs?: number | undefined;
   /** How long after the permission `send` may send. Default: 60,000. */
@@ -126,6 +134,21 @@ export interface EntryOptions extends CallOptions {
   currency: string;
   /** Default: now. */
   at?: Date | undefined;
+}
+
+export interface EventOptions extends CallOptions {
+  /**
+   * The cursor of a page or an event. `"now"`: begin after the newest event. Default, or empty:
+   * begin with the oldest one.
+   */
+  after?: string | undefined;
+  /** The most events to return: 1 to 1,000. Default: 100. */
+  limit?: number | undefined;
+  /**
+   * How long to wait while no event follows the cursor: at most 60,000. The client's `timeoutMs`
+   * counts from the end of this wait. Default: 0.
+   */
+  waitMs?: number | undefined;
 }
 
 export interface LeaseOptions {
@@ -196,6 +219,14 @@ export class Client {
   recordOwnTransfer(invoiceId: Id, options: EntryOptions): Promise<OwnInvoice>;
   /** Lowers what the customer owes, by at most the unpaid rest and your goodwill refunds. */
   recordOwnCreditNote(invoiceId: Id, options: EntryOptions): Promise<OwnInvoice>;
+  /**
+   * Reads the changes of invoices after a cursor, whoever has made them. Store the page's `cursor`
+   * together with its effects, and pass it to the next call.
+   *
+   * Rejects with `CursorGone` if the cursor is too old, or from before a restore. After
+   * `Unavailable`, call again with the same cursor. `close` ends a wait with `ClientStopped`.
+   */
+  readEvents(options?: EventOptions): Promise<EventPage>;
   /**
    * Holds and renews the lease on any id while `work` runs. It is not reentrant, and it is no
    * permission to charge. Rejects with `LeaseLost` if the lease was lost meanwhile.
@@ -402,6 +433,7 @@ export interface ChargeState {
   /**
    * `held`: until the lease ends. `not_before`: until the next attempt may begin.
    * `outcome_unknown`: until a search can show that nothing was charged.
+   * `paused`: until the next probe of a provider that seems to be down.
    */
   readonly waitMs: number;
   /** `held`: the holder of the lease. `outcome_unknown`: all that have got a permission. */
@@ -447,6 +479,86 @@ export interface OwnInvoice {
    * The client always sets this. It is not enumerable, so a spread and `JSON.stringify` omit it.
    */
   readonly toRefundMinor?: number;
+}
+
+/** What one call of `readEvents` has read. */
+export interface EventPage {
+  /** The oldest first. */
+  readonly events: readonly InvoiceEvent[];
+  /** The `after` of your next call, also if `events` is empty. */
+  readonly cursor: string;
+  /** More events may exist already, even if `events` is empty. */
+  readonly hasMore: boolean;
+  /**
+   * Only without `after`: the cluster no longer has its oldest events. Read each of your invoices
+   * once with `getOwnInvoice`.
+   */
+  readonly lacksOldest: boolean;
+}
+
+/** A change of an invoice. */
+export interface InvoiceEvent {
+  /** Identifies the event, and continues after it. */
+  readonly cursor: string;
+  /**
+   * Such as `payment`, `transfer`, `paid` or `person_needed`. A later release may add kinds, so
+   * store `current` for every kind.
+   */
+  readonly kind: string;
+  readonly invoiceId: string;
+  /** When the cluster recorded the change. */
+  readonly at: Date;
+  /** Who has made the change, as the audit log names the caller. */
+  readonly actor: string;
+  /** The entry that the event records, corrects or takes back. */
+  readonly entry: EventEntry | undefined;
+  /** With `declined`: the code. With `person_needed`: why, such as `money_returned`. */
+  readonly reason: string;
+  /** The words of the audit log, for people. */
+  readonly detail: string;
+  /** The invoice now, which may be long after the event. `undefined`: the ledger has dropped it. */
+  readonly current: EventInvoice | undefined;
+}
+
+/** Money that has moved, or a credit note. */
+export interface EventEntry {
+  /** The provider's id, the bank's reference, or the credit note's number. */
+  readonly id: string;
+  /**
+   * `payment`, `transfer`, `credit_note`, `refund`, or `dispute` for money that a bank has taken
+   * back. A later release may add kinds.
+   */
+  readonly kind: string;
+  /** Never negative. */
+  readonly amountMinor: number;
+  /** Empty: the entry has come before its invoice, and has named no currency. */
+  readonly currency: string;
+  /** With `refund` and `dispute`: the id of the payment. */
+  readonly paymentId: string;
+}
+
+/** An invoice at the time of the call. Its sums are those of `OwnInvoice`. */
+export interface EventInvoice {
+  /** As `billingctl` shows it, such as `PENDING`, `PAID` or `CANCELLED`. */
+  readonly status: string;
+  readonly customerId: string;
+  readonly currency: string;
+  /** Zero, with an empty currency and customer: no `chargeOnce` has stated the invoice yet. */
+  readonly totalMinor: number;
+  readonly version: number | undefined;
+  readonly creditedMinor: number;
+  /** The total, less credit notes and what you have given up. */
+  readonly owedMinor: number;
+  readonly paidMinor: number;
+  readonly returnedMinor: number;
+  readonly refundedMinor: number;
+  readonly dueMinor: number;
+  readonly toRefundMinor: number;
+  readonly needsPerson: boolean;
+  /** With `needsPerson`: why, such as `money_returned`. */
+  readonly personReason: string;
+  /** The entries that count now, the oldest first. */
+  readonly entries: readonly EventEntry[];
 }
 
 /** The exclusive right to work on an id. A loss is final. */
@@ -496,6 +608,9 @@ export class Refused extends BillingdError {
 
 /** Another client still held the lease at the end of the wait. */
 export class HeldByOther extends Refused {}
+
+/** The events' cursor is too old, or from before a restore. Begin again without `after`. */
+export class CursorGone extends Refused {}
 
 /** No node of the ledger has answered in time. `send` has not run. */
 export class Unavailable extends BillingdError {}

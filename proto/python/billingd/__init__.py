@@ -3,13 +3,25 @@
 def send(permission):
     return billingd.Charged(provider.charge(permission.amount_minor, permission.key))
 
-with billingd.Client(["127.0.0.1:7101"]) as client:
-    client.charge_once("inv-7", total_minor=4900, currency="EUR", customer_id="cus_42", send=send)
+invoice = dict(total_minor=4900, currency="EUR", customer_id="cus_42")
+with billingd.Client(["127.0.0.1:7101"], provider="acme") as client:
+    while seconds := client.charge_once("inv-7", **invoice, send=send).call_again_in:
+        time.sleep(seconds)
 """
 
 from ._client import Client, Holder
 from ._context import LeaseContext
-from ._errors import ClientStopped, Error, HeldByOther, LeaseLost, NotReported, Refused, Unavailable
+from ._errors import (
+    ClientStopped,
+    CursorGone,
+    Error,
+    HeldByOther,
+    LeaseLost,
+    NotReported,
+    Refused,
+    Unavailable,
+)
+from ._events import EventEntry, EventInvoice, EventPage, InvoiceEvent
 from ._invoices import OwnInvoice
 from ._lease import Lease, OpenAttempt
 from ._look_up import LookUp, LookUpOutcome, NoPayment
@@ -34,11 +46,16 @@ __all__ = [
     "Charged",
     "Client",
     "ClientStopped",
+    "CursorGone",
     "Declined",
     "Error",
+    "EventEntry",
+    "EventInvoice",
+    "EventPage",
     "Failed",
     "HeldByOther",
     "Holder",
+    "InvoiceEvent",
     "Lease",
     "LeaseContext",
     "LeaseLost",

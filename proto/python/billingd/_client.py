@@ -12,6 +12,8 @@ from ._channels import Channels
 from ._charge import ChargeRequest, finish, finish_reports
 from ._context import LeaseContext, is_async, is_generator
 from ._errors import Refused
+from ._events import EventPage, read_events
+from ._flag import Flag
 from ._invoices import OwnInvoice, checked_version, entry_to_wire, invoice_from_wire
 from ._lease import Lease, Request, default_holder, finish_releases
 from ._look_up import LookUp, LookUpOutcome, charge, charge_async
@@ -32,7 +34,7 @@ from ._outcomes import (
 from ._runtime import now, prepare_green_threads
 from ._stopping import RunningCharges
 from ._threads import Threads
-from ._values import checked_holder, checked_id, checked_seconds, checked_text
+from ._values import checked_holder, checked_id, checked_provider, checked_seconds, checked_text
 
 
 @dataclass(frozen=True)
@@ -60,6 +62,7 @@ class Client:
         token_file: str | Path | None = None,
         timeout: float = 10,
         ledger: str | None = None,
+        provider: str | None = None,
     ) -> None:
         """Connects at the first call, and only to `endpoints`. Reloads files that change.
 
@@ -73,11 +76,14 @@ class Client:
         ledger: the name that `billingctl cluster status` shows. Set it in production: the client
             then uses no node of another ledger. Default: own charges stay with the ledger that
             answers first.
+        provider: your name for the payment provider, the same in all instances. The cluster then
+            pauses new attempts during that provider's outage. Default: it notices no outage.
         """
         listed = endpoints.split(",") if isinstance(endpoints, str) else endpoints
         addresses = list(dict.fromkeys(checked_text("endpoint", one).strip() for one in listed))
         self._nodes = Nodes(Channels(addresses, cacert, cert, key, token, token_file, ledger))
         self._holder = checked_holder(holder)
+        self._provider = checked_provider(provider)
         self._timeout = checked_seconds("timeout", timeout)
         self._running = RunningCharges()
         self._threads = Threads()
@@ -146,6 +152,7 @@ class Client:
         look_up: Callable[[LookUp], LookUpOutcome | Returned | Refunded] | None = None,
         sends_reference: bool = False,
         version: int | None = None,
+        provider: str | None = None,
     ) -> ChargeResult:
         """Calls `send` if this process may charge the invoice now, and records what it returns. Any
         number of processes may call this for the same invoice.
@@ -181,6 +188,8 @@ class Client:
         version: a number that you raise with each change of the invoice. A higher one corrects the
             total, and also the customer and the currency while no money is recorded. A lower one
             gets the reason `OUTDATED`. Without it, other values than the recorded ones are refused.
+        provider: your name for the payment provider that `send` calls. During its outage, the
+            reason is `PAUSED`. Default: the client's.
 
         Raises `Refused`, `Unavailable` or `LeaseLost` instead of calling `send`, and `NotReported`
         after it. It is safe to call again after each of them.
@@ -206,6 +215,7 @@ class Client:
             look_up=look_up,
             sends_reference=sends_reference,
             version=version,
+            provider=provider,
         )
         with self._running.call(is_async=False):
             return charge(request, send, look_up)
@@ -229,6 +239,7 @@ class Client:
         look_up: Callable[[LookUp], Awaitable[LookUpOutcome | Returned | Refunded]] | None = None,
         sends_reference: bool = False,
         version: int | None = None,
+        provider: str | None = None,
     ) -> ChargeResult:
         """As `charge_once`, and awaits `send` and `look_up`.
 
@@ -252,6 +263,7 @@ class Client:
             look_up=look_up,
             sends_reference=sends_reference,
             version=version,
+            provider=provider,
         )
         with self._running.call(is_async=True):
             return await charge_async(request, send, look_up)
@@ -446,6 +458,33 @@ class Client:
             self._invoice_after, "RecordOwnCreditNote", invoice_id, fields
         )
 
+    def read_events(self, after: str = "", *, limit: int = 100, wait: float = 0) -> EventPage:
+        """Reads the changes of invoices after a cursor, whoever has made them. Store the page's
+        `cursor` together with its effects, and pass it to the next call.
+
+        after: the cursor of a page or an event. Empty: begin with the oldest event. `"now"`: begin
+            after the newest one.
+        limit: the most events to return, 1 to 1,000.
+        wait: for how many seconds to wait while no event follows the cursor, at most 60. The
+            client's `timeout` counts from the end of this wait.
+
+        Raises `CursorGone` if the cursor is too old, or from before a restore. After `Unavailable`,
+        call again with the same cursor.
+        """
+        return read_events(self._nodes, self._timeout, after, limit, wait, Flag())
+
+    async def read_events_async(
+        self, after: str = "", *, limit: int = 100, wait: float = 0
+    ) -> EventPage:
+        """As `read_events`, without blocking the event loop. A cancellation ends the wait."""
+        stop = Flag()
+        try:
+            return await asyncio.to_thread(
+                read_events, self._nodes, self._timeout, after, limit, wait, stop
+            )
+        finally:
+            stop.set()
+
     def lease(
         self,
         invoice_id: str,
@@ -535,6 +574,7 @@ class Client:
         look_up: Callable[[LookUp], object] | None,
         sends_reference: bool,
         version: int | None,
+        provider: str | None,
     ) -> ChargeRequest:
         """Refuses wrong arguments before anything is sent."""
         if not callable(send) or is_generator(send):
@@ -567,6 +607,7 @@ class Client:
             sends_reference=sends_reference,
             has_look_up=look_up is not None,
             version=checked_version(version),
+            provider=checked_provider(provider) or self._provider,
         )
         report_for = _milliseconds("report_for", report_for) / 1000
         if not report_for:

@@ -28,6 +28,10 @@ class HeldByOther(Refused):
     """Another client holds the lease, and still did at the end of the wait."""
 
 
+class CursorGone(Refused):
+    """The events' cursor is too old, or from before a restore. Begin again without a cursor."""
+
+
 class Unavailable(Error):
     """No node answered in time. A lease that was granted unseen ends with its TTL."""
 

@@ -2,7 +2,7 @@
 invoices are paid, and permit each charge again.
 
 With a setting, every call names the ledger, and every answer must. Without one, the calls for own
-charges name the ledger that has answered the first of them.
+charges and events name the ledger that has answered the first of them.
 """
 
 import re
@@ -10,8 +10,8 @@ import re
 from ._values import checked_text
 
 METADATA = "billing-ledger"
-# How the paths of the three services for own charges begin.
-_OWN_SERVICES = "/billing.v1.Own"
+# How the paths of the services for own charges and their events begin.
+_OWN_SERVICES = ("/billing.v1.Own", "/billing.v1.EventService/")
 
 
 class LedgerName:
@@ -46,4 +46,4 @@ class LedgerName:
         return f"this node has the ledger {answered}, and the call is meant for {name}"
 
     def _covers(self, path: str) -> bool:
-        return self.is_setting or _OWN_SERVICES in path
+        return self.is_setting or any(service in path for service in _OWN_SERVICES)

@@ -26,6 +26,7 @@ SERVICES = {
     "RetryOwnInvoice": "OwnInvoiceService",
     "RecordOwnTransfer": "OwnInvoiceService",
     "RecordOwnCreditNote": "OwnInvoiceService",
+    "ReadEvents": "EventService",
 }
 
 _ENTRY = {
@@ -83,6 +84,7 @@ _MESSAGES: dict[str, dict[str, tuple[int, Any]]] = {
         "sends_reference": (14, _BOOL),
         "has_look_up": (15, _BOOL),
         "version": (16, _UINT64),
+        "provider": (17, _STRING),
     },
     "BeginResponse": {"permission": (1, "Permission"), "refusal": (2, "ChargeState")},
     "Permission": {
@@ -187,6 +189,49 @@ _MESSAGES: dict[str, dict[str, tuple[int, Any]]] = {
         "due_minor": (11, _INT64),
         "needs_person": (12, _BOOL),
         "to_refund_minor": (13, _INT64),
+    },
+    # billing/v1/event.proto
+    "ReadEventsRequest": {"after": (1, _STRING), "limit": (2, _UINT32), "wait_ms": (3, _UINT64)},
+    "ReadEventsResponse": {
+        "events": (1, "repeated Event"),
+        "cursor": (2, _STRING),
+        "has_more": (3, _BOOL),
+        "lacks_oldest": (4, _BOOL),
+    },
+    "Event": {
+        "cursor": (1, _STRING),
+        "kind": (2, _STRING),
+        "invoice_id": (3, _STRING),
+        "at_unix_ms": (4, _INT64),
+        "actor": (5, _STRING),
+        "entry": (6, "EventEntry"),
+        "reason": (7, _STRING),
+        "detail": (8, _STRING),
+        "current": (9, "EventInvoice"),
+    },
+    "EventEntry": {
+        "id": (1, _STRING),
+        "kind": (2, _STRING),
+        "amount_minor": (3, _INT64),
+        "currency": (4, _STRING),
+        "payment_id": (5, _STRING),
+    },
+    "EventInvoice": {
+        "status": (1, _STRING),
+        "customer_id": (2, _STRING),
+        "currency": (3, _STRING),
+        "total_minor": (4, _INT64),
+        "version": (5, _UINT64),
+        "credited_minor": (6, _INT64),
+        "owed_minor": (7, _INT64),
+        "paid_minor": (8, _INT64),
+        "returned_minor": (9, _INT64),
+        "refunded_minor": (10, _INT64),
+        "due_minor": (11, _INT64),
+        "to_refund_minor": (12, _INT64),
+        "needs_person": (13, _BOOL),
+        "person_reason": (14, _STRING),
+        "entries": (15, "repeated EventEntry"),
     },
     # google/rpc/status.proto and error_details.proto
     "Status": {"details": (3, "repeated Any")},

@@ -21,7 +21,7 @@ import grpc
 
 from ._channels import Channels
 from ._copies import COPY_AFTER_SILENCE_S, CopyBudget
-from ._errors import HeldByOther, Refused, Unavailable
+from ._errors import CursorGone, HeldByOther, Refused, Unavailable
 from ._flag import Flag
 from ._lanes import Lanes, Turn
 from ._ledger import METADATA
@@ -45,7 +45,8 @@ _REASONS_TO_REPEAT = ("NOT_APPLIED", "OUTCOME_UNKNOWN")
 DENIALS = ("UNAUTHENTICATED", "PERMISSION_DENIED", "UNIMPLEMENTED")
 # The words of a node that knows the folder in the path, and is too old for the method.
 _UNKNOWN_METHOD = "does not know the method"
-_OWN_SERVICES = ("OwnChargeService", "OwnPaymentService", "OwnInvoiceService")
+_OWN_SERVICES = ("OwnChargeService", "OwnPaymentService", "OwnInvoiceService", "EventService")
+_REFUSALS: dict[str, type[Refused]] = {"HELD_BY_OTHER": HeldByOther, "CURSOR_GONE": CursorGone}
 
 # The module's own generator belongs to the program, which may have seeded it.
 _jitter = random.SystemRandom()
@@ -142,10 +143,14 @@ class Nodes:
         or `Stopped` once `stop` is set. The wait can move `until`: see `Turn.until`."""
         request = CLASSES[f"{method}Request"](**fields).SerializeToString()
         if fields.get("wait_ms"):
-            # A wait for a lease is silent for long, so it would use up the places and the copies.
-            return self._answer(_Call(method, lambda: request, stop or Flag(), True), until)[0]
+            return self.wait_for(method, lambda: request, until, stop or Flag())
         with self.turn(method, until, stop) as deadline:
             return self.call_with(method, lambda: request, deadline, stop)[0]
+
+    def wait_for(self, method: str, request: Callable[[], bytes], until: float, stop: Flag) -> Any:
+        """As `call`, for a request that waits at the node. It is silent for long, so it takes no
+        place in a lane, and its copies are free. `request` makes each copy."""
+        return self._answer(_Call(method, request, stop, has_free_copies=True), until)[0]
 
     def renew(self, invoice_id: str, token: int, until: float, stop: Flag) -> tuple[Any, float]:
         """As `call` for a renewal. Returns the lease, and when the answered request left."""
@@ -371,8 +376,7 @@ def _status_call(stop: Flag) -> _Call:
 
 
 def _refusal(reply: _Reply) -> Refused:
-    kind = HeldByOther if reply.reason == "HELD_BY_OTHER" else Refused
-    refusal = kind(reply.reason, reply.message)
+    refusal = _REFUSALS.get(reply.reason, Refused)(reply.reason, reply.message)
     if (state := error_detail(reply.details, "ChargeState")) is not None:
         refusal.state = state_from_wire(state)
     return refusal

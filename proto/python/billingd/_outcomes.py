@@ -154,7 +154,8 @@ class ChargeReason(enum.Enum):
     """The invoice was declined for good, or an operator must answer a question about its money."""
     CANCELLED = 6
     PAUSED = 7
-    """An operator has paused charges, or has not allowed them yet after a restore."""
+    """The provider seems to be down, or an operator has paused charges, or has not allowed them yet
+    after a restore."""
     OTHER_AMOUNT = 8
     """Another amount is due, for example after a part payment."""
     PENDING = 9
@@ -172,7 +173,8 @@ class ChargeState:
     """The reason and the next step, for people."""
     wait: float
     """Seconds. HELD: until the lease ends. NOT_BEFORE: until the next attempt may begin.
-    OUTCOME_UNKNOWN: until a look-up at the provider can show that nothing was charged."""
+    OUTCOME_UNKNOWN: until a look-up at the provider can show that nothing was charged.
+    PAUSED: until the next probe of a provider that seems to be down."""
     holder: str
     """HELD: the holder of the lease. OUTCOME_UNKNOWN: all that have got a permission."""
     key: str

@@ -34,10 +34,10 @@ def thread_runs_other_tasks() -> bool:
 
 
 def prepare_green_threads(wait: float = 0) -> None:
-    """Keeps a wait for a lease from stopping all green threads, or raises `RuntimeError`."""
+    """Keeps a wait at a node from stopping all green threads, or raises `RuntimeError`."""
     if wait > 0 and _eventlet_has_patched_threads():
         raise RuntimeError(
-            "under eventlet, a wait for a lease would block all green threads and their renewals:"
+            "under eventlet, a wait would block all green threads and their renewals:"
             " retry with wait=0, or use threads, asyncio or gevent"
         )
     if _gevent_has_patched_threads():

@@ -6,6 +6,7 @@ is passed by mistake can contain a secret.
 
 import math
 import numbers
+import re
 import uuid
 from datetime import timedelta
 from decimal import Decimal
@@ -40,6 +41,16 @@ def checked_text(name: str, value: object) -> str:
 def checked_holder(holder: object) -> str | None:
     """`None` stands for the default name."""
     return None if holder is None else checked_id("holder", holder)
+
+
+def checked_provider(provider: object) -> str | None:
+    """Refuses an empty name, because the cluster would take it for none, and notice no outage."""
+    if provider is None:
+        return None
+    name = checked_text("provider", provider)
+    if not re.fullmatch(r"[!-~]{1,64}", name):
+        raise ValueError("provider must be 1 to 64 printable ASCII characters without spaces")
+    return name
 
 
 def checked_seconds(name: str, value: object) -> float:

@@ -15,18 +15,26 @@ const REISSUES_MAX = 3;
 const GIVE_BACK_FOR_MS = 30_000;
 // How long a failed or aborted call waits for that. The rest goes on in the background.
 const GIVE_BACK_WAIT_MS = 1000;
+// This is how a node of version 0.7 refuses a provider's name.
+const UNKNOWN_PROVIDER = "INVALID_ARGUMENT: unknown field `provider`";
 
 /**
  * Returns the permission or the refusal, and when its request left.
  * @param {Charge} charge
  */
 async function begin(charge) {
+  let provider = charge.provider;
   for (let reissues = 0; ; reissues += 1) {
     try {
-      return await beginOnce(charge);
+      return await beginOnce({ ...charge, provider });
     } catch (error) {
+      if (provider && error instanceof Refused && error.message.startsWith(UNKNOWN_PROVIDER)) {
+        // Such a node notices no outage. Charges must still go on during an upgrade.
+        provider = undefined;
+        continue;
+      }
       const isUsedUp = isRefusal(error, "LEASE_ENDED") && !charge.lease;
-      if (!isUsedUp || reissues === REISSUES_MAX) throw error;
+      if (!isUsedUp || reissues >= REISSUES_MAX) throw error;
     }
   }
 }
@@ -44,6 +52,7 @@ async function beginOnce(charge) {
     amount_minor: charge.amountMinor,
     version: charge.version,
     holder: charge.holder,
+    provider: charge.provider,
     token: charge.lease?.token,
     ttl_ms: charge.ttlMs,
     send_window_ms: charge.sendWindowMs,

@@ -76,6 +76,16 @@ function headerValue(name, value) {
 }
 
 /**
+ * Refuses an empty name, because the cluster would take it for none, and notice no outage.
+ * @type {Check<string>}
+ */
+function provider(name, value) {
+  const given = text(name, value);
+  if (/^[!-~]{1,64}$/.test(given)) return given;
+  throw new RangeError(`${name} must be 1 to 64 printable ASCII characters without spaces`);
+}
+
+/**
  * Refuses a number that may have lost its last digits, because it could be another id.
  * @type {Check<string>}
  */
@@ -109,6 +119,7 @@ function integer(min, rule) {
 
 const amount = integer(1, "an integer in the minor unit, such as cents");
 const version = integer(0, "an integer");
+const count = integer(1, "an integer");
 
 /**
  * A time that may be zero or infinite. A negative one has passed, and counts as zero.
@@ -168,6 +179,7 @@ const signal = optional((name, value) => {
 module.exports = {
   amount,
   callback,
+  count,
   durationMs,
   flag,
   headerValue,
@@ -175,6 +187,7 @@ module.exports = {
   limitMs,
   optional,
   options,
+  provider,
   shortText,
   signal,
   text,

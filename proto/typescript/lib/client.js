@@ -6,6 +6,7 @@ const { isGeneratorObject } = require("./builtins.js").types;
 const { chargeOnce } = require("./charge.js");
 const check = require("./check.js");
 const { BillingdError, ClientStopped } = require("./errors.js");
+const { readEvents } = require("./events.js");
 const { Lease, acquire } = require("./lease.js");
 const { Nodes } = require("./nodes.js");
 const { dateCheck, dayFields, newsFields } = require("./reports.js");
@@ -30,9 +31,9 @@ const REPORT_FOR_MS_DEFAULT = 300_000;
 /**
  * @param {string} invoiceId
  * @param {unknown} options
- * @param {string} defaultHolder
+ * @param {{ holder: string, provider: string | undefined }} defaults
  */
-function checkCharge(invoiceId, options, defaultHolder) {
+function checkCharge(invoiceId, options, defaults) {
   const given = check.options(options, {
     totalMinor: check.amount,
     currency: check.text,
@@ -45,6 +46,7 @@ function checkCharge(invoiceId, options, defaultHolder) {
     version: optional(check.version),
     amountMinor: optional(check.amount),
     holder: optional(check.id),
+    provider: optional(check.provider),
     ttlMs: optional(check.durationMs),
     sendWindowMs: optional(check.durationMs),
     reportForMs: optional(check.durationMs),
@@ -59,8 +61,9 @@ function checkCharge(invoiceId, options, defaultHolder) {
     throw new TypeError(`lookUp needs inFlightMs: ${meaning}`);
   }
   given.lease?.check();
-  const { holder = defaultHolder, reportForMs = REPORT_FOR_MS_DEFAULT } = given;
-  return { ...given, invoiceId, holder, reportForMs };
+  const { holder = defaults.holder, provider = defaults.provider } = given;
+  const { reportForMs = REPORT_FOR_MS_DEFAULT } = given;
+  return { ...given, invoiceId, holder, provider, reportForMs };
 }
 
 /** @type {check.Check<{ warn(message: string): void }>} */
@@ -91,6 +94,7 @@ function refuseOtherRuntimes() {
 class Client {
   #nodes;
   #holder;
+  #provider;
   #warn;
   #running = new RunningCharges();
 
@@ -103,6 +107,7 @@ class Client {
     const given = check.options(options, {
       ledger: optional(check.headerValue),
       holder: optional(check.id),
+      provider: optional(check.provider),
       timeoutMs: optional(check.durationMs),
       cacert: optional(check.text),
       cert: optional(check.text),
@@ -113,6 +118,7 @@ class Client {
     });
     this.#warn = given.logger.warn;
     this.#holder = given.holder ?? `${process.pid}@${hostname()}`;
+    this.#provider = given.provider;
     const transport = new Transport(endpoints, given, this.#warn);
     this.#nodes = new Nodes(transport, given.ledger, given.timeoutMs ?? TIMEOUT_MS_DEFAULT);
   }
@@ -122,7 +128,8 @@ class Client {
    * @param {api.ChargeRequest} options
    */
   async chargeOnce(invoiceId, options) {
-    const given = checkCharge(check.id("invoiceId", invoiceId), options, this.#holder);
+    const defaults = { holder: this.#holder, provider: this.#provider };
+    const given = checkCharge(check.id("invoiceId", invoiceId), options, defaults);
     const charge = { ...given, nodes: this.#nodes, running: this.#running, warn: this.#warn };
     return this.#running.run(() => chargeOnce(charge));
   }
@@ -210,6 +217,11 @@ class Client {
   /** @type {api.Client["recordOwnCreditNote"]} */
   async recordOwnCreditNote(invoiceId, options) {
     return this.#recordEntry("charges/record-own-credit-note", invoiceId, options);
+  }
+
+  /** @type {api.Client["readEvents"]} */
+  async readEvents(options) {
+    return readEvents(this.#openNodes(), options);
   }
 
   /** @type {api.Client["lease"]} */

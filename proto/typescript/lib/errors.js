@@ -21,6 +21,7 @@ class Refused extends BillingdError {
 }
 
 class HeldByOther extends Refused {}
+class CursorGone extends Refused {}
 class Unavailable extends BillingdError {}
 class ClientStopped extends Unavailable {}
 class LeaseLost extends BillingdError {}
@@ -49,6 +50,7 @@ function isRefusal(error, ...reasons) {
 module.exports = {
   BillingdError,
   ClientStopped,
+  CursorGone,
   HeldByOther,
   LeaseLost,
   NotReported,

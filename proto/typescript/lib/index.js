@@ -5,6 +5,7 @@ const { Client } = require("./client.js");
 const {
   BillingdError,
   ClientStopped,
+  CursorGone,
   HeldByOther,
   LeaseLost,
   NotReported,
@@ -29,6 +30,7 @@ module.exports = {
   Charged,
   Client,
   ClientStopped,
+  CursorGone,
   Declined,
   Failed,
   HeldByOther,

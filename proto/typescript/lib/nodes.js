@@ -5,7 +5,7 @@
 "use strict";
 
 const { CopyBudget } = require("./copies.js");
-const { Unavailable } = require("./errors.js");
+const { ClientStopped, Unavailable } = require("./errors.js");
 const { findLedger } = require("./ledger.js");
 const { refusalOf } = require("./responses.js");
 const { Rotation } = require("./rotation.js");
@@ -24,6 +24,8 @@ const { now, waitFor } = require("./time.js");
  * @property {AbortSignal} [stop] Ends the call only while it has sent nothing.
  * @property {string} [lane] The calls with which this one waits for its turn. Default: its route.
  * @property {number} [waitMs] How long the request asks a node to wait before it answers.
+ * @property {boolean} [isGet] The fields are the query of a GET, with what is left of `waitMs`.
+ *   Such a call changes nothing, so `close` ends it.
  * @property {boolean} [outlastsDenial] Go on after 401 and 403, since new credentials may arrive.
  * @property {Copies} [copies] Counts the copies of a Begin, and marks all but the first as repeats.
  */
@@ -46,11 +48,14 @@ const FULL_NODE_TIMEOUTS_MAX = 6;
 
 /**
  * @param {Reply} reply
+ * @param {string} route
  * @param {string} ledger
  * @returns {Kind}
  */
-function kindOf({ status, body, ledger: answeredBy }, ledger) {
+function kindOf({ status, body, ledger: answeredBy }, route, ledger) {
   if (status === 429 || status >= 500) return "busy";
+  // A node of version 0.7 has no events, but another node may be upgraded already.
+  if (status === 404 && route === "events") return "denied";
   if (!body) return "down";
   if (status === 401 || status === 403) return "denied";
   if (status === 421 || answeredBy !== ledger) return "foreign";
@@ -198,15 +203,27 @@ class Nodes {
     const arrived = [];
     let until = deadline();
     const untilMax = until + (FULL_NODE_TIMEOUTS_MAX - 1) * timeoutMs;
+    const waitUntil = performance.now() + waitMs;
     let wake = () => {};
+
+    /**
+     * A GET asks only for the rest of its wait, so that a retry ends within the call's time.
+     * @param {string} url
+     * @param {object} copy
+     */
+    const exchange = (url, copy) => {
+      if (!options.isGet) return this.#transport.post(url, copy, post);
+      const restMs = Math.max(0, Math.floor(waitUntil - performance.now()));
+      return this.#transport.get(url, { ...copy, wait_ms: restMs }, post);
+    };
 
     /** @param {Request} request */
     const send = async (request) => {
       const copy = copies ? { ...fields, repeat: copies.sent > 0 } : fields;
       if (copies) copies.sent += 1;
       const sentAt = now();
-      const reply = await this.#transport.post(`${request.endpoint}/v1/${route}`, copy, post);
-      const kind = kindOf(reply, ledger);
+      const reply = await exchange(`${request.endpoint}/v1/${route}`, copy);
+      const kind = kindOf(reply, route, ledger);
       const isTurnedAway = reply.isUnsent || kind === "denied" || reply.status === 421;
       if (copies && (isTurnedAway || reply.isFull)) copies.notApplied += 1;
       // A call that a full node has turned away still waits for its turn.
@@ -225,6 +242,7 @@ class Nodes {
       for (;;) {
         while (arrived.length > 0) yield* arrived.splice(0);
         signal?.throwIfAborted();
+        if (options.isGet && this.isClosed) throw new ClientStopped("the client is closed");
         if (performance.now() >= until) return;
         const request = rotation.next();
         if (request) void send(request);

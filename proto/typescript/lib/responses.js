@@ -1,7 +1,7 @@
 // Translates a node's responses into the public types.
 "use strict";
 
-const { HeldByOther, Refused } = require("./errors.js");
+const { CursorGone, HeldByOther, Refused } = require("./errors.js");
 
 /** @import * as api from "../index.js" */
 /** @import * as wire from "./wire.js" */
@@ -95,11 +95,15 @@ function invoiceOf(invoice) {
  * @param {string} route
  * @param {import("./transport.js").Reply} reply
  */
-function refusalOf(route, { body = {}, summary }) {
+function refusalOf(route, { status, body = {}, summary }) {
   const { code = "refused", state } = body;
   if (route === "charges/report-payment" && summary.startsWith(UNKNOWN_REVERSAL)) {
     return new Refused("UNIMPLEMENTED", `Reversed ${NEEDS_UPGRADE}`);
   }
+  if (route === "events" && status === 404) {
+    return new Refused("UNIMPLEMENTED", `readEvents ${NEEDS_UPGRADE}`);
+  }
+  if (code === "cursor_gone") return new CursorGone("CURSOR_GONE", summary);
   // This route has no code of its own for an unknown invoice.
   const isNotFound = route === "charges/get-own-invoice" && code === "refused";
   const reason = isNotFound ? "NOT_FOUND" : (REFUSAL_REASONS.get(code) ?? code.toUpperCase());

@@ -22,9 +22,14 @@ const check = require("./check.js");
  * @property {boolean} [isFull] The node has changed nothing, and asks the client to back off.
  * @property {boolean} [isUnsent] No connection was made, so the node has not got the request.
  */
+/**
+ * `silenceMs` ends a request on a connection that may be dead.
+ * @typedef {{ ledger?: string, silenceMs: number, signal: AbortSignal }} RequestOptions
+ */
 
 const READ_FILES_EVERY_MS = 1000;
-const RESPONSE_LENGTH_MAX = 64 * 1024;
+// A longer response counts as none. Only a GET reads a whole page of events.
+const RESPONSE_LENGTH_MAX = { POST: 64 * 1024, GET: 16 * 1024 * 1024 };
 // An agent's time-out closes only idle connections.
 const POOL = { keepAlive: true, timeout: 4000 };
 const FULL_CODES = ["unavailable", "too_many_waits"];
@@ -50,13 +55,14 @@ function parseEndpoints(endpoints, defaultScheme) {
 
 /**
  * @param {IncomingMessage} response
+ * @param {number} lengthMax
  * @returns {Promise<Reply>}
  */
-async function readReply(response) {
+async function readReply(response, lengthMax) {
   let text = "";
   for await (const chunk of response.setEncoding("utf8")) {
     text += chunk;
-    if (text.length > RESPONSE_LENGTH_MAX) throw new Error("the response is too long");
+    if (text.length > lengthMax) throw new Error("the response is too long");
   }
   const status = response.statusCode ?? 0;
   const body = text.startsWith("{") ? JSON.parse(text) : undefined;
@@ -107,28 +113,48 @@ class Transport {
   }
 
   /**
-   * Never rejects. `silenceMs` ends a request on a connection that may be dead.
+   * Never rejects.
    * @param {string} url
    * @param {object} fields
-   * @param {{ ledger?: string, silenceMs: number, signal: AbortSignal }} options
+   * @param {RequestOptions} options
+   */
+  post(url, fields, options) {
+    return this.#send("POST", url, JSON.stringify(fields), options);
+  }
+
+  /**
+   * Never rejects.
+   * @param {string} url
+   * @param {object} query
+   * @param {RequestOptions} options
+   */
+  get(url, query, options) {
+    return this.#send("GET", `${url}?${new URLSearchParams(Object.entries(query))}`, "", options);
+  }
+
+  /**
+   * @param {"GET" | "POST"} method
+   * @param {string} url
+   * @param {string} body
+   * @param {RequestOptions} options
    * @returns {Promise<Reply>}
    */
-  async post(url, fields, { ledger, silenceMs, signal }) {
+  async #send(method, url, body, { ledger, silenceMs, signal }) {
     this.#reloadFiles();
     const isTls = url.startsWith("https:");
     const agent = isTls ? this.#tlsAgent : this.#plainAgent;
-    const request = (isTls ? https : http).request(url, { method: "POST", agent });
+    const request = (isTls ? https : http).request(url, { method, agent });
     const hangUp = () => request.destroy(new Error("no answer"));
     const timer = setTimeout(hangUp, silenceMs);
     signal.addEventListener("abort", hangUp);
     try {
-      request.setHeader("content-type", "application/json");
+      if (body) request.setHeader("content-type", "application/json");
       if (ledger) request.setHeader("billing-ledger", ledger);
       if (this.#token) request.setHeader("authorization", `Bearer ${this.#token}`);
       const response = await new Promise((resolve, reject) => {
-        request.on("response", resolve).on("error", reject).end(JSON.stringify(fields));
+        request.on("response", resolve).on("error", reject).end(body);
       });
-      return await readReply(response);
+      return await readReply(response, RESPONSE_LENGTH_MAX[method]);
     } catch (error) {
       const { code = "", message } = /** @type {NodeJS.ErrnoException} */ (error);
       const hint = code.startsWith("HPE_") ? ": is this the HTTP port, and does it need TLS?" : "";

@@ -43,6 +43,34 @@ export interface Invoice {
   to_refund_minor?: number;
 }
 
+export interface EventEntry {
+  id: string;
+  kind: string;
+  amount_minor: number;
+  currency: string | null;
+  payment_id: string | null;
+}
+
+export interface EventInvoice extends Omit<Invoice, "invoice_id" | "state"> {
+  status: string;
+  owed_minor: number;
+  to_refund_minor: number;
+  person_reason: string | null;
+  entries: EventEntry[];
+}
+
+export interface Event {
+  cursor: string;
+  kind: string;
+  invoice_id: string;
+  at_unix_ms: number;
+  actor: string;
+  entry: EventEntry | null;
+  reason: string | null;
+  detail: string;
+  current: EventInvoice | null;
+}
+
 export interface Lease {
   id: string;
   holder: string;
@@ -67,6 +95,7 @@ export interface Responses extends Record<InvoiceRoute, Invoice> {
   "charges/give-back": { state: State | null };
   "charges/answer-look-up": { state: State };
   "charges/report-payment": { state: State };
+  events: { events: Event[]; cursor: string; has_more: boolean; lacks_oldest: boolean };
   "leases/acquire": Lease;
   "leases/renew": Lease;
   "leases/release": { lost: boolean };

@@ -21,6 +21,14 @@ final class Arguments {
         return text;
     }
 
+    /** Refuses an empty name, because the cluster would take it for none, and notice no outage. */
+    static String provider(String name) {
+        require(
+                text("provider", name).matches("[!-~]{1,64}"),
+                "provider must be 1 to 64 printable ASCII characters without spaces");
+        return name;
+    }
+
     static long amount(String name, long amount) {
         require(amount > 0, name + " must be above zero: " + amount);
         return amount;

@@ -29,11 +29,11 @@ final class Begin implements Nodes.Request {
     /** The copies that may have got a permission without our knowledge. */
     private int copiesInDoubt;
 
-    Begin(Nodes nodes, RunningCharges running, ChargeRequest request, String holder) {
+    Begin(Nodes nodes, RunningCharges running, ChargeRequest request, Json fields) {
         this.nodes = nodes;
         this.running = running;
         this.request = request;
-        this.fields = request.fields(holder).put("request_id", UUID.randomUUID().toString());
+        this.fields = fields.copy().put("request_id", UUID.randomUUID().toString());
     }
 
     @Override

@@ -4,7 +4,7 @@ package billingd;
  * One call of {@code charge}: a look-up if the cluster asks for it, and at most one attempt.
  * The cluster decides what an answer proves: see docs/internals/own-payments.md.
  */
-record Charge(Nodes nodes, RunningCharges running, ChargeRequest request, String holder) {
+record Charge(Nodes nodes, RunningCharges running, ChargeRequest request, Json defaults) {
     /** How often Begin gets a new request id because another copy has used the last one up. */
     private static final int REISSUES_MAX = 3;
 
@@ -24,6 +24,7 @@ record Charge(Nodes nodes, RunningCharges running, ChargeRequest request, String
     }
 
     private Begin.Answer begin() {
+        Json fields = request.fields(defaults);
         for (int reissues = 0; ; reissues++) {
             if (running.isStopped()) {
                 throw new ClientStopped();
@@ -32,11 +33,16 @@ record Charge(Nodes nodes, RunningCharges running, ChargeRequest request, String
                 request.lease().check();
             }
             try {
-                return new Begin(nodes, running, request, holder).ask();
+                return new Begin(nodes, running, request, fields).ask();
             } catch (Refused refused) {
+                if (fields.has("provider") && refused.isUnknownProviderField()) {
+                    // Such a node notices no outage. Charges must still go on during an upgrade.
+                    fields.remove("provider");
+                    continue;
+                }
                 boolean isUsedUp =
                         refused.reason().equals("LEASE_ENDED") && request.lease() == null;
-                if (!isUsedUp || reissues == REISSUES_MAX) {
+                if (!isUsedUp || reissues >= REISSUES_MAX) {
                     throw refused;
                 }
             }

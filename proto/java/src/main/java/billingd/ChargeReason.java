@@ -16,7 +16,10 @@ public enum ChargeReason {
     NEEDS_PERSON,
     /** The invoice is cancelled. */
     CANCELLED,
-    /** An operator has paused charges, or has not allowed them yet after a restore. */
+    /**
+     * The provider seems to be down, or an operator has paused charges, or has not allowed them yet
+     * after a restore.
+     */
     PAUSED,
     /** Another amount is due, for example after a part payment. */
     OTHER_AMOUNT,

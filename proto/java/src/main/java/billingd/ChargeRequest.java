@@ -1,6 +1,7 @@
 package billingd;
 
 import java.time.Duration;
+import java.util.List;
 import java.util.Objects;
 
 /** An invoice, and how to charge it. Immutable, so it can be used again and by several threads. */
@@ -29,8 +30,15 @@ public final class ChargeRequest {
         return fields.text("invoice_id");
     }
 
-    Json fields(String defaultHolder) {
-        return fields.has("holder") ? fields.copy() : fields.copy().put("holder", defaultHolder);
+    /** Returns the fields of a Begin, with the client's settings where this request has none. */
+    Json fields(Json defaults) {
+        Json all = fields.copy();
+        for (String name : List.of("holder", "provider")) {
+            if (!all.has(name) && defaults.has(name)) {
+                all.put(name, defaults.text(name));
+            }
+        }
+        return all;
     }
 
     boolean sendsReference() {
@@ -104,6 +112,12 @@ public final class ChargeRequest {
         /** The name that operators see. Default: the client's. */
         public Builder holder(String holder) {
             fields.put("holder", Arguments.text("holder", holder));
+            return this;
+        }
+
+        /** Your name for the payment provider that you call. Default: the client's. */
+        public Builder provider(String provider) {
+            fields.put("provider", Arguments.provider(provider));
             return this;
         }
 

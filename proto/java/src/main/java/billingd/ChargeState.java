@@ -8,7 +8,8 @@ import java.time.Duration;
  * @param reason the reason, for programs
  * @param message the reason and the next step, for people
  * @param waitTime HELD: until the lease ends. NOT_BEFORE: until the next attempt may begin.
- *     OUTCOME_UNKNOWN: until a look-up can show that nothing was charged
+ *     OUTCOME_UNKNOWN: until a look-up can show that nothing was charged. PAUSED: until the next
+ *     probe of a provider that seems to be down
  * @param holder HELD: the holder of the lease. OUTCOME_UNKNOWN: all that have got a permission
  * @param key OUTCOME_UNKNOWN and PENDING: the key of the attempt
  * @param reference the reference of that key

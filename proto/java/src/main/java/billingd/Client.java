@@ -14,13 +14,18 @@ import java.util.Objects;
 public final class Client implements AutoCloseable {
     private final Nodes nodes;
     private final String holder;
+    /** The fields of a Begin that a request may leave out. */
+    private final Json chargeDefaults;
+
     private final RunningCharges running = new RunningCharges();
     private final Thread atExit = new Thread(this::finishReports, "billingd exit");
     private volatile boolean isClosed;
 
-    Client(Nodes nodes, String holder) {
+    /** The provider may be null. */
+    Client(Nodes nodes, String holder, String provider) {
         this.nodes = nodes;
         this.holder = holder;
+        this.chargeDefaults = new Json().put("holder", holder).put("provider", provider);
         try {
             Runtime.getRuntime().addShutdownHook(atExit);
         } catch (IllegalStateException alreadyExiting) {
@@ -59,7 +64,7 @@ public final class Client implements AutoCloseable {
         PostRetries.refuseIfEnabled();
         RunningCharges.Work call = running.addCall();
         try {
-            return new Charge(nodes, running, request, holder).run(send);
+            return new Charge(nodes, running, request, chargeDefaults).run(send);
         } finally {
             call.end();
         }
@@ -198,6 +203,28 @@ public final class Client implements AutoCloseable {
             String invoiceId, String id, long amountMinor, String currency, Instant at) {
         Json fields = entry(id, amountMinor, currency, at);
         return invoiceAfter("record-own-credit-note", invoiceId, fields);
+    }
+
+    /**
+     * Reads the changes of invoices after a cursor, whoever has made them. Store the page's cursor
+     * together with its effects, and pass it to the next call. After {@link Unavailable}, call
+     * again with the same cursor.
+     *
+     * @param after the cursor of a page or an event. Empty: begin with the oldest event. {@code
+     *     "now"}: begin after the newest one
+     * @param limit the most events to return, from 1 to 1,000
+     * @param waitTime how long to wait while no event follows the cursor, at most a minute. The
+     *     client's time-out counts from the end of this wait, and an interrupt ends it
+     * @throws CursorGone if the cursor is too old, or from before a restore
+     */
+    public EventPage readEvents(String after, int limit, Duration waitTime) {
+        refuseIfClosed();
+        return Events.read(nodes, after, limit, waitTime);
+    }
+
+    /** Reads up to 100 events, and does not wait. */
+    public EventPage readEvents(String after) {
+        return readEvents(after, Events.PER_PAGE_DEFAULT, Duration.ZERO);
     }
 
     /**

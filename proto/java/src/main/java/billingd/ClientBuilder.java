@@ -19,6 +19,7 @@ public final class ClientBuilder {
     private final List<URI> endpoints;
     private String ledger;
     private String holder;
+    private String provider;
     private Duration timeout = Duration.ofSeconds(10);
     private Path cacert;
     private Path cert;
@@ -46,6 +47,16 @@ public final class ClientBuilder {
     /** The name that operators see. Give each process its own. Default: process id and host. */
     public ClientBuilder holder(String holder) {
         this.holder = Arguments.text("holder", holder);
+        return this;
+    }
+
+    /**
+     * Your name for the payment provider, the same in all instances: 1 to 64 printable ASCII
+     * characters without spaces. The cluster then pauses new attempts during that provider's
+     * outage. Default: it notices no outage.
+     */
+    public ClientBuilder provider(String provider) {
+        this.provider = Arguments.provider(provider);
         return this;
     }
 
@@ -103,7 +114,7 @@ public final class ClientBuilder {
         }
         Transport transport = new Transport(cacert, cert, key, token, tokenFile);
         String name = holder == null ? ManagementFactory.getRuntimeMXBean().getName() : holder;
-        return new Client(new Nodes(endpoints, transport, timeout, ledger), name);
+        return new Client(new Nodes(endpoints, transport, timeout, ledger), name, provider);
     }
 
     /** The error does not repeat the text, because a URL can contain a password. */

@@ -1,10 +1,17 @@
 package billingd;
 
+import com.google.gson.JsonArray;
 import com.google.gson.JsonElement;
 import com.google.gson.JsonObject;
 import com.google.gson.JsonParseException;
 import com.google.gson.JsonParser;
+import java.net.URLEncoder;
+import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Optional;
+import java.util.stream.Collectors;
 
 /** The body of a request or a response. A field that is null or missing reads as empty or zero. */
 final class Json {
@@ -55,6 +62,10 @@ final class Json {
         return this;
     }
 
+    void remove(String name) {
+        fields.remove(name);
+    }
+
     boolean isEmpty() {
         return fields.size() == 0;
     }
@@ -81,6 +92,25 @@ final class Json {
 
     Json object(String name) {
         return of(fields.get(name));
+    }
+
+    Optional<Json> optionalObject(String name) {
+        return has(name) ? Optional.of(object(name)) : Optional.empty();
+    }
+
+    List<Json> objects(String name) {
+        List<Json> objects = new ArrayList<>();
+        if (fields.get(name) instanceof JsonArray array) {
+            array.forEach(element -> objects.add(of(element)));
+        }
+        return objects;
+    }
+
+    /** The fields as the query of a URL. */
+    String toQuery() {
+        return fields.keySet().stream()
+                .map(name -> name + "=" + URLEncoder.encode(text(name), StandardCharsets.UTF_8))
+                .collect(Collectors.joining("&"));
     }
 
     @Override

@@ -89,7 +89,7 @@ final class Nodes {
 
     /**
      * Waits its turn in the route's lane, and then calls {@link #callNow}. A request that waits for
-     * a lease takes no place there, because it could keep that place for minutes.
+     * a lease or for events takes no place there, because it could keep that place for minutes.
      */
     Reply call(String route, Request request, Timeout limit, Duration wait) {
         if (!wait.isZero()) {
@@ -194,7 +194,14 @@ final class Nodes {
 
     private Reply send(URI node, String route, Json body) throws IOException, InterruptedException {
         Deadline sentAt = Deadline.now();
-        var response = transport.post(node.resolve("/v1/" + route), ledgerOrEmpty(), body);
+        URI url = node.resolve("/v1/" + route);
+        boolean readsEvents = route.equals(Events.ROUTE);
+        var response = readsEvents
+                ? transport.get(url, ledgerOrEmpty(), body)
+                : transport.post(url, ledgerOrEmpty(), body);
+        if (readsEvents && response.statusCode() == 404) {
+            return Reply.withoutEvents(node, sentAt);
+        }
         String named = Reply.ledgerOf(response);
         if (endpoints.size() == 1 && !named.isEmpty()) {
             ledger.compareAndSet(null, named);

@@ -9,8 +9,11 @@ public class Refused extends BillingdException {
     /** This is how a node of version 0.7 refuses a reversal. */
     private static final String UNKNOWN_REVERSAL = "unknown variant `reversed`";
 
-    private static final String NEEDS_UPGRADE =
-            "Reversed works once the upgrade of the cluster is finished: a node runs version 0.7";
+    /** This is how a node of version 0.7 refuses a provider's name. */
+    private static final String UNKNOWN_PROVIDER = "unknown field `provider`";
+
+    static final String NEEDS_UPGRADE =
+            "works once the upgrade of the cluster is finished: a node runs version 0.7";
 
     private final String reason;
     private final transient Json problem;
@@ -24,11 +27,13 @@ public class Refused extends BillingdException {
     /** Gives the HTTP code the name that the other clients have for it. */
     static Refused of(Json problem) {
         if (problem.text("detail").startsWith(UNKNOWN_REVERSAL)) {
-            return new Refused("UNIMPLEMENTED", problem.copy().put("detail", NEEDS_UPGRADE));
+            String detail = "Reversed " + NEEDS_UPGRADE;
+            return new Refused("UNIMPLEMENTED", problem.copy().put("detail", detail));
         }
         String code = problem.text("code");
         return switch (code) {
             case "held_by_other" -> new HeldByOther(problem);
+            case "cursor_gone" -> new CursorGone(problem);
             case "invalid_request" -> new Refused("INVALID_ARGUMENT", problem);
             case "unauthorized" -> new Refused("UNAUTHENTICATED", problem);
             case "forbidden" -> new Refused("PERMISSION_DENIED", problem);
@@ -51,6 +56,10 @@ public class Refused extends BillingdException {
 
     Json problem() {
         return problem;
+    }
+
+    boolean isUnknownProviderField() {
+        return problem.text("detail").startsWith(UNKNOWN_PROVIDER);
     }
 
     /** Whether the nodes have refused the client's credentials, and not its request. */

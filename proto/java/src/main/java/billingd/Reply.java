@@ -58,6 +58,13 @@ record Reply(URI node, Kind kind, String ledger, Json body, String why, Deadline
         return new Reply(node, kind, named, body, why, sentAt);
     }
 
+    /** A node of version 0.7 has no events, but another node may be upgraded already. */
+    static Reply withoutEvents(URI node, Deadline sentAt) {
+        String why = "readEvents " + Refused.NEEDS_UPGRADE;
+        Json problem = new Json().put("code", "unimplemented").put("detail", why);
+        return new Reply(node, Kind.DENIED, "", problem, why, sentAt);
+    }
+
     static Reply failed(URI node, Throwable error, Deadline sentAt) {
         boolean isDown =
                 error instanceof ConnectException || error instanceof SSLHandshakeException;

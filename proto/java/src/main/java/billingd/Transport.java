@@ -21,6 +21,7 @@ final class Transport {
     private static final Duration READ_FILES_EVERY = Duration.ofSeconds(1);
     private static final int FILE_BYTES_MAX = 1 << 20;
     private static final int RESPONSE_BYTES_MAX = 64 << 10;
+    private static final int EVENT_PAGE_BYTES_MAX = 16 << 20;
 
     private final Path cacert;
     private final Path cert;
@@ -45,10 +46,22 @@ final class Transport {
     /** An interrupt cancels the request. An empty {@code ledger} names none. */
     HttpResponse<String> post(URI route, String ledger, Json body)
             throws IOException, InterruptedException {
-        reload();
         HttpRequest.Builder request = HttpRequest.newBuilder(route)
                 .header("Content-Type", "application/json")
                 .POST(BodyPublishers.ofString(body.toString()));
+        return send(request, ledger, RESPONSE_BYTES_MAX);
+    }
+
+    /** As {@link #post}, for a page of events. */
+    HttpResponse<String> get(URI route, String ledger, Json query)
+            throws IOException, InterruptedException {
+        URI url = URI.create(route + "?" + query.toQuery());
+        return send(HttpRequest.newBuilder(url), ledger, EVENT_PAGE_BYTES_MAX);
+    }
+
+    private HttpResponse<String> send(HttpRequest.Builder request, String ledger, int bytesMax)
+            throws IOException, InterruptedException {
+        reload();
         if (!ledger.isEmpty()) {
             request.header(LEDGER_HEADER, ledger);
         }
@@ -56,14 +69,14 @@ final class Transport {
             request.header("Authorization", "Bearer " + token);
         }
         // sendAsync completes in the common pool, which a parallel stream of charges can fill.
-        return http.send(request.build(), head -> boundedBody());
+        return http.send(request.build(), head -> boundedBody(bytesMax));
     }
 
     /** Cuts a longer body off, so that it is no JSON and counts as no answer. */
-    private static BodySubscriber<String> boundedBody() {
+    private static BodySubscriber<String> boundedBody(int bytesMax) {
         var body = new ByteArrayOutputStream();
         var reader = BodySubscribers.ofByteArrayConsumer(chunk -> chunk.ifPresent(bytes ->
-                body.write(bytes, 0, Math.min(bytes.length, RESPONSE_BYTES_MAX - body.size()))));
+                body.write(bytes, 0, Math.min(bytes.length, bytesMax - body.size()))));
         return BodySubscribers.mapping(reader, done -> body.toString(StandardCharsets.UTF_8));
     }
 

@@ -57,9 +57,10 @@ final class Relay implements AutoCloseable {
         try (exchange) {
             String path = exchange.getRequestURI().getPath();
             byte[] body = exchange.getRequestBody().readAllBytes();
-            var request = HttpRequest.newBuilder(URI.create(node.endpoint() + path))
+            URI url = URI.create(node.endpoint() + exchange.getRequestURI());
+            var request = HttpRequest.newBuilder(url)
                     .header("Content-Type", "application/json")
-                    .POST(BodyPublishers.ofByteArray(body));
+                    .method(exchange.getRequestMethod(), BodyPublishers.ofByteArray(body));
             String ledger = exchange.getRequestHeaders().getFirst(Transport.LEDGER_HEADER);
             if (ledger != null && !dropsLedgerHeader) {
                 request.header(Transport.LEDGER_HEADER, ledger);

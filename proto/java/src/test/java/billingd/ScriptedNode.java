@@ -1,0 +1,46 @@
+package billingd;
+
+import com.sun.net.httpserver.HttpExchange;
+import com.sun.net.httpserver.HttpServer;
+import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.util.Objects;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.TimeUnit;
+
+/** A node that takes requests, and leaves each answer to the test. */
+final class ScriptedNode implements AutoCloseable {
+    private final BlockingQueue<HttpExchange> requests = new LinkedBlockingQueue<>();
+    private final HttpServer server = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
+    private final String ledger;
+
+    ScriptedNode(String ledger) throws IOException {
+        this.ledger = ledger;
+        server.createContext("/", requests::add);
+        server.start();
+    }
+
+    String url() {
+        return "http://127.0.0.1:" + server.getAddress().getPort();
+    }
+
+    HttpExchange awaitRequest() throws InterruptedException {
+        HttpExchange request = requests.poll(Programs.PATIENCE.toSeconds(), TimeUnit.SECONDS);
+        return Objects.requireNonNull(request, "no request has come");
+    }
+
+    /** Answers the next request, and returns its query. */
+    String answer(int status, String body) throws Exception {
+        try (HttpExchange request = awaitRequest()) {
+            request.getResponseHeaders().add(Transport.LEDGER_HEADER, ledger);
+            Provider.respond(request, status, body);
+            return request.getRequestURI().getRawQuery();
+        }
+    }
+
+    @Override
+    public void close() {
+        server.stop(0);
+    }
+}
