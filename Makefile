@@ -63,7 +63,7 @@ WITH_KOTLIN := CONDA_PREFIX='$(KOTLIN)' JAVA_HOME='$(KOTLIN)/lib/jvm' PATH="$(KO
 KOTLIN_FILES := proto/java/examples/MonthlyRun.kt tests/clients/adapters/Adapter.kt tests/releases/examples/Whens.kt
 KOTLIN_JARS := $(CURDIR)/$(BUILT_JAR):$(GSON):$(KOTLIN_LIB)/kotlin-stdlib.jar:$(KOTLIN_LIB)/kotlinx-coroutines-core-jvm.jar
 # The client suite's cases that need no debit, webhook or cancellation.
-KOTLIN_CASES := kill sigterm exception_ time_out look_up_lags look_up_raises late_fee two_instances reused_connection burst
+KOTLIN_CASES := kill sigterm exception_ time_out look_up_lags look_up_raises late_fee two_instances reused_connection burst outage
 # An image's tag cannot contain the + of a local version.
 IMAGE = billingd:$(subst +,-,$(VERSION))
 # The files of a release, by the target that builds each.

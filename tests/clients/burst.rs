@@ -53,25 +53,35 @@ impl Burst {
         Ok(())
     }
 
-    /// Fails unless the provider has charged each invoice what is `owed`, the ledger agrees, and no
-    /// invoice needs a person.
-    pub async fn judge(&self, owed: &[i64], provider: &Provider, ledger: &Client) -> Result<()> {
-        let ids = (0..self.charges).map(|number| format!("{}-{number}", self.prefix));
-        let judge_one = async |id: String| {
-            let taken = provider.state().books.amounts(&id);
-            ensure!(taken == owed, "the provider has taken {taken:?} for {id}");
-            let invoice = ledger.get_own_invoice(&id).await?;
-            ensure!(
-                invoice.paid_minor == taken.iter().sum::<i64>(),
-                "the provider has taken {taken:?}, but the ledger has {invoice:?}"
-            );
-            ensure!(!invoice.needs_person, "a person is needed: {invoice:?}");
-            Ok(())
-        };
-        stream::iter(ids)
-            .map(judge_one)
-            .buffer_unordered(READS_AT_ONCE)
-            .try_collect()
-            .await
+    pub fn invoice_ids(&self) -> Vec<String> {
+        (0..self.charges)
+            .map(|number| format!("{}-{number}", self.prefix))
+            .collect()
     }
+}
+
+/// Fails unless the provider has charged each invoice what is `owed`, the ledger agrees, and no
+/// invoice needs a person.
+pub async fn judge_each(
+    ids: Vec<String>,
+    owed: &[i64],
+    provider: &Provider,
+    ledger: &Client,
+) -> Result<()> {
+    let judge_one = async |id: String| {
+        let taken = provider.state().books.amounts(&id);
+        ensure!(taken == owed, "the provider has taken {taken:?} for {id}");
+        let invoice = ledger.get_own_invoice(&id).await?;
+        ensure!(
+            invoice.paid_minor == taken.iter().sum::<i64>(),
+            "the provider has taken {taken:?}, but the ledger has {invoice:?}"
+        );
+        ensure!(!invoice.needs_person, "a person is needed: {invoice:?}");
+        Ok(())
+    };
+    stream::iter(ids)
+        .map(judge_one)
+        .buffer_unordered(READS_AT_ONCE)
+        .try_collect()
+        .await
 }

@@ -4,13 +4,13 @@ use billing_testkit::harness::own_charges::PaymentStatus;
 
 use crate::proxy::{Loss, Method};
 
-/// A story about one invoice and two instances of an application, or about a burst of invoices.
+/// A story about one invoice and two instances of an application, or about many invoices.
 pub struct Case {
     pub name: &'static str,
     pub times: Times,
     pub steps: &'static [Step],
-    /// The payments that the provider must have kept at the end, in cents. In a burst: of each
-    /// invoice.
+    /// The payments that the provider must have kept at the end, in cents. With many invoices: of
+    /// each.
     pub kept: &'static [i64],
 }
 
@@ -24,9 +24,18 @@ impl Case {
         self.has(|step| matches!(step, Step::Burst(_)))
     }
 
+    /// Only such a case names its provider, so that the others test calls without a name.
+    pub fn has_outage(&self) -> bool {
+        self.has(|step| matches!(step, Step::ProviderIsDown(true)))
+    }
+
+    pub fn has_many_invoices(&self) -> bool {
+        self.is_burst() || self.has_outage()
+    }
+
     /// Whether an adapter that was written for release 0.7 may be unable to pass it.
     pub fn is_optional(&self) -> bool {
-        self.is_burst() || self.has(|step| matches!(step, Step::KeepConnections))
+        self.has_many_invoices() || self.has(|step| matches!(step, Step::KeepConnections))
     }
 
     /// Whether it runs only with `--long`.
@@ -122,12 +131,19 @@ pub enum Step {
     Burst(Who),
     /// All calls of that burst must return `paid`.
     BurstIsPaid(Who),
+    /// The instance calls `charge_once` for 20 invoices, one after the other. The provider must get
+    /// only ten requests and the probes, and the other calls must answer `paused`.
+    RunIsPaused(Who),
+    /// The instance calls for those invoices again and again, until each is paid.
+    RunIsPaid(Who),
 
     /// The provider makes a payment for the held request, or changes that payment's status.
     Book(PaymentStatus),
     Respond(Reply),
     /// The case fails if a faulty search gets no look-up.
     SetSearch(Search),
+    /// While it is down, the provider answers each request with status 503, and charges nothing.
+    ProviderIsDown(bool),
     /// The provider keeps its connections alive. Otherwise it closes each after one response.
     KeepConnections,
     /// The provider must have got this many requests to charge.

@@ -604,6 +604,17 @@ pub const CASES: &[Case] = &[
         ],
         kept: ONCE,
     },
+    Case {
+        name: "outage",
+        times: SHORT_FLIGHT,
+        steps: &[
+            ProviderIsDown(true),
+            RunIsPaused(Ana),
+            ProviderIsDown(false),
+            RunIsPaid(Ben),
+        ],
+        kept: ONCE,
+    },
     // Bursts.
     Case {
         name: "burst",

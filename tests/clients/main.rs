@@ -7,6 +7,7 @@ mod case;
 mod cases;
 mod instance;
 mod nodes;
+mod outage;
 mod play;
 mod provider;
 mod proxy;

@@ -12,16 +12,18 @@ use futures::future::select_all;
 use tokio::time::{sleep, timeout};
 
 use crate::adapters::{Adapter, rust::reason_word};
-use crate::burst::Burst;
+use crate::burst::{Burst, judge_each};
 use crate::case::{Case, LONG, Step, Who};
 use crate::instance::Instance;
 use crate::nodes::{Address, LeaderFault, Nodes};
+use crate::outage;
 use crate::provider::Provider;
 use crate::proxy::{Protocol, Proxy};
 
 const STEP_TIME_MAX: Duration = Duration::from_secs(90);
-/// On slow disks, each round of 32 Begins takes a second or two.
-const BURST_TIME_MAX: Duration = Duration::from_secs(280);
+/// On slow disks, each round of 32 Begins takes a second or two. On a slow machine an outage lasts
+/// long, and so does the wait for its next probe.
+const MANY_INVOICES_TIME_MAX: Duration = Duration::from_secs(280);
 /// Each read of the ledger costs all three nodes CPU time.
 const POLL_EVERY: Duration = Duration::from_millis(200);
 const CALL_AGAIN_AFTER: Duration = Duration::from_secs(1);
@@ -64,7 +66,7 @@ pub async fn play(
         .await
         .map_err(|error| anyhow!("{error:#}{}", run.end_of_log()));
     let kept = run.kept();
-    if kept.len() > 1 && !case.is_burst() {
+    if kept.len() > 1 && !case.has_many_invoices() {
         let error = result
             .err()
             .unwrap_or_else(|| anyhow!("after the last step"));
@@ -100,12 +102,12 @@ impl CaseRun<'_> {
     async fn all_steps(&mut self) -> Result<()> {
         for (number, step) in (1..).zip(self.case.steps) {
             let time_max = match step {
-                Step::BurstIsPaid(_) => BURST_TIME_MAX,
+                Step::BurstIsPaid(_) | Step::RunIsPaid(_) => MANY_INVOICES_TIME_MAX,
                 _ => STEP_TIME_MAX,
             };
             let result = match timeout(time_max, self.step(*step)).await {
                 Ok(result) => result,
-                Err(_) if self.case.is_burst() => {
+                Err(_) if self.case.has_many_invoices() => {
                     let requests = self.provider.state().requests;
                     Err(anyhow!(
                         "not done after {time_max:?}; the provider has got {requests} requests"
@@ -121,14 +123,14 @@ impl CaseRun<'_> {
             };
             result.with_context(|| format!("step {number}, {step:?}"))?;
         }
-        if self.case.is_burst() {
-            let ledger = &self.nodes.client;
-            return self
-                .burst
-                .judge(self.case.kept, &self.provider, ledger)
-                .await;
-        }
-        self.judge().await
+        let ids = if self.case.is_burst() {
+            self.burst.invoice_ids()
+        } else if self.case.has_outage() {
+            outage::invoice_ids(&self.invoice_id)
+        } else {
+            return self.judge().await;
+        };
+        judge_each(ids, self.case.kept, &self.provider, &self.nodes.client).await
     }
 
     async fn judge(&self) -> Result<()> {
@@ -196,7 +198,18 @@ impl CaseRun<'_> {
                 let all = format!("paid {}", self.burst.charges);
                 self.expect_answer(who, &all).await?;
             }
+            Step::RunIsPaused(who) => {
+                self.start_once(who).await?;
+                let instance = self.instances.get_mut(&who).context("no instance")?;
+                outage::run_is_paused(instance, &self.invoice_id, &self.provider).await?;
+            }
+            Step::RunIsPaid(who) => {
+                self.start_once(who).await?;
+                let instance = self.instances.get_mut(&who).context("no instance")?;
+                outage::run_is_paid(instance, &self.invoice_id).await?;
+            }
 
+            Step::ProviderIsDown(is_down) => self.provider.state().is_down = is_down,
             Step::Book(status) => self.provider.state().book(status)?,
             Step::Respond(reply) => self.provider.state().respond(reply)?,
             Step::SetSearch(search) => self.provider.state().set_search(search)?,
@@ -317,11 +330,16 @@ impl CaseRun<'_> {
 
     /// Starts the instance if this is its first command.
     async fn tell(&mut self, who: Who, command: &str) -> Result<()> {
+        self.start_once(who).await?;
+        self.running(who)?.tell(command).await
+    }
+
+    async fn start_once(&mut self, who: Who) -> Result<()> {
         if !self.instances.contains_key(&who) {
             let instance = self.start(who).await?;
             self.instances.insert(who, instance);
         }
-        self.running(who)?.tell(command).await
+        Ok(())
     }
 
     fn running(&mut self, who: Who) -> Result<&mut Instance> {
@@ -345,12 +363,18 @@ impl CaseRun<'_> {
             .unzip();
         let shared = self.case.times;
         let own = if who == Who::Ana { shared } else { LONG };
+        let provider_name = if self.case.has_outage() {
+            self.invoice_id.as_str()
+        } else {
+            ""
+        };
         let mut command = self.adapter.command(&self.folder)?;
         command
             .env("BILLINGD_ENDPOINTS", endpoints.join(","))
             .env("BILLINGD_URLS", urls.join(","))
             .env("BILLINGD_LEDGER", &self.nodes.ledger_name)
             .env("PROVIDER_URL", format!("http://{}", self.provider_address))
+            .env("PROVIDER_NAME", provider_name)
             .env("PROVIDER_TIMEOUT_MS", own.provider_timeout_ms.to_string())
             .env("TTL_MS", own.ttl_ms.to_string())
             .env("SEND_WINDOW_MS", own.send_window_ms.to_string())

@@ -29,6 +29,8 @@ pub struct ProviderState {
     pub books: ProviderBooks,
     /// The next request is held, and clears this.
     pub holds_next: bool,
+    /// Each request gets status 503.
+    pub is_down: bool,
     /// The requests to charge that have come.
     pub requests: usize,
     /// None: the provider responds at once. At most one for each charge of a burst.
@@ -86,6 +88,7 @@ impl ProviderState {
             self.requests += 1;
         }
         let response = match call.action {
+            Action::Charge(_) | Action::Search(_) if self.is_down => (503, json!({})),
             Action::Charge(charge) if self.holds_next => {
                 self.holds_next = false;
                 self.held = Some(HeldRequest {

@@ -113,6 +113,9 @@ final class Adapter {
                 .inFlight(setting("IN_FLIGHT_MS"))
                 .sendsReference(true)
                 .lookUp(Adapter::lookUp);
+        if (!System.getenv("PROVIDER_NAME").isEmpty()) {
+            request.provider(System.getenv("PROVIDER_NAME"));
+        }
         if (!setting("KEYS_HONOURED_MS").isZero()) {
             request.keysHonoured(setting("KEYS_HONOURED_MS"));
         }

@@ -20,6 +20,7 @@ object Adapter {
             ttl(setting("TTL_MS"))
             sendWindow(setting("SEND_WINDOW_MS"))
             inFlight(setting("IN_FLIGHT_MS"))
+            if (variable("PROVIDER_NAME").isNotEmpty()) provider(variable("PROVIDER_NAME"))
             if (!setting("KEYS_HONOURED_MS").isZero) keysHonoured(setting("KEYS_HONOURED_MS"))
         }
 

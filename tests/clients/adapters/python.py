@@ -80,6 +80,7 @@ def charge(invoice_id: str, total_minor: int, version: int) -> billingd.ChargeRe
         customer_id="cus_42",
         version=version,
         send=lambda permission: send(invoice_id, permission),
+        provider=os.environ["PROVIDER_NAME"] or None,
         sends_reference=True,
         look_up=look_up,
         ttl=seconds("TTL_MS"),

@@ -92,6 +92,10 @@ async fn charge(client: &Client, id: &str, total: i64, version: u64) -> Result<v
         .ttl(time("TTL_MS")?)
         .send_window(time("SEND_WINDOW_MS")?)
         .in_flight(time("IN_FLIGHT_MS")?);
+    let provider = env::var("PROVIDER_NAME")?;
+    if !provider.is_empty() {
+        charge = charge.provider(&provider);
+    }
     if !time("KEYS_HONOURED_MS")?.is_zero() {
         charge = charge.keys_honoured(time("KEYS_HONOURED_MS")?);
     }

@@ -30,11 +30,12 @@ call_provider() {
 decimal() { printf '%d.%02d' $(($1 / 100)) $(($1 % 100)); }
 
 charge() {
-  local keys=()
-  ((KEYS_HONOURED_MS == 0)) || keys=(--keys-honoured "${KEYS_HONOURED_MS}ms")
+  local flags=()
+  ((KEYS_HONOURED_MS == 0)) || flags+=(--keys-honoured "${KEYS_HONOURED_MS}ms")
+  [[ -z $PROVIDER_NAME ]] || flags+=(--provider "$PROVIDER_NAME")
   exec env --default-signal=HUP "$BILLINGCTL" charge run "$1" \
     --total "$(decimal "$2")" --currency EUR --customer cus_42 --invoice-version "$3" \
-    --ttl "${TTL_MS}ms" --send-window "${SEND_WINDOW_MS}ms" --in-flight "${IN_FLIGHT_MS}ms" "${keys[@]}" \
+    --ttl "${TTL_MS}ms" --send-window "${SEND_WINDOW_MS}ms" --in-flight "${IN_FLIGHT_MS}ms" "${flags[@]}" \
     --sends-reference --look-up "${0@Q} look-up" -o json -- "$0" send </dev/null
 }
 

@@ -41,6 +41,7 @@ async function chargeOnce(invoiceId, totalMinor, version) {
     currency: "EUR",
     customerId: "cus_42",
     version: Number(version),
+    provider: env.PROVIDER_NAME || undefined,
     sendsReference: true,
     ttlMs: Number(env.TTL_MS),
     sendWindowMs: Number(env.SEND_WINDOW_MS),
