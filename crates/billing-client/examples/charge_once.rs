@@ -1,8 +1,8 @@
 //! An application that charges invoices with its own call to a payment provider. Any number of
 //! instances may run at once, and may die at any time: no invoice is charged twice.
 //!
-//! A timer runs it again and again. `make example` runs three instances of it on three nodes, and
-//! kills an instance and the leader.
+//! It runs until each invoice is paid or cancelled. `make example` runs three instances of it on
+//! three nodes, and kills an instance and the leader.
 
 use std::collections::VecDeque;
 use std::error::Error;
@@ -20,8 +20,8 @@ type AnyError = Box<dyn Error + Send + Sync>;
 
 /// The longest time from a request until the provider's search shows its payment.
 const IN_FLIGHT: Duration = Duration::from_secs(300);
-/// A call that is due later than this after the start is left to the timer's next run.
-const REPEAT_FOR: Duration = Duration::from_secs(3);
+/// How often a long run reads the provider's returns. Each run also reads them at its end.
+const REPORT_RETURNS_EVERY: Duration = Duration::from_secs(3_600);
 const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(1);
 
 #[tokio::main]
@@ -33,13 +33,22 @@ async fn main() -> Result<(), AnyError> {
         .build()?;
     let ttl = Duration::from_millis(env::var("TTL_MS")?.parse()?);
     let holder = format!("shop-{}", process::id());
-    // Stands for your job queue: each invoice, with the time of its next call.
+    // Stands for your job queue: each invoice, with the time of its next call. An invoice that must
+    // wait, as during the provider's outage, holds up no other.
     let started = Instant::now();
     let mut queue: VecDeque<_> = env::args().skip(1).map(|id| (started, id)).collect();
+    let mut returns_due = started + REPORT_RETURNS_EVERY;
     while let Some((due, id)) = queue.pop_front() {
         sleep_until(due).await;
+        if due >= returns_due {
+            returns_due = due + REPORT_RETURNS_EVERY;
+            if let Err(error) = report_returns(&client).await {
+                eprintln!("the returns are not read: {error}");
+            }
+        }
         // Read the invoice from your database before each call, because it may have changed.
         let invoice = OwnCharge::new(&id, 4_900, "EUR", "cus_42")
+            .provider("acme")
             .version(1)
             .sends_reference()
             .in_flight(IN_FLIGHT)
@@ -48,10 +57,8 @@ async fn main() -> Result<(), AnyError> {
             continue;
         };
         let due = Instant::now() + wait;
-        if due < started + REPEAT_FOR {
-            let place = queue.partition_point(|(other, _)| *other <= due);
-            queue.insert(place, (due, id));
-        }
+        let place = queue.partition_point(|(other, _)| *other <= due);
+        queue.insert(place, (due, id));
     }
     let reported = report_returns(&client).await;
     // The client may still be giving back a permission whose response was lost.

@@ -75,6 +75,7 @@ public final class MonthlyRun {
         PaymentProvider provider = new HttpProvider(URI.create(providerUrl + "/charges"));
         try (Client client = Client.builder(System.getenv("BILLINGD_URLS"))
                 .ledger(System.getenv("BILLINGD_LEDGER"))
+                .provider("acme") // billingd pauses charges while this provider is down.
                 .build()) {
             // On SIGTERM, the running charges end and are reported, and no other starts.
             Runtime.getRuntime().addShutdownHook(new Thread(client::drain));

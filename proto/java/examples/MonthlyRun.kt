@@ -21,6 +21,8 @@ import kotlinx.coroutines.currentCoroutineContext
 import kotlinx.coroutines.ensureActive
 import kotlinx.coroutines.launch
 import kotlinx.coroutines.runBlocking
+import kotlinx.coroutines.sync.Semaphore
+import kotlinx.coroutines.sync.withPermit
 import kotlinx.coroutines.time.delay
 import kotlinx.coroutines.withContext
 import java.io.File
@@ -36,6 +38,9 @@ import kotlin.concurrent.thread
 import kotlin.jvm.optionals.getOrNull
 
 private val WAIT_AFTER_ERROR = Duration.ofSeconds(5)
+
+/** An outage of the provider leaves each running charge unknown. */
+private const val RUNNING_CHARGES_MAX = 16
 
 data class Invoice(
     val id: String,
@@ -62,13 +67,15 @@ class MonthlyRun(
     private val waitAfterDecline: Duration,
     private val settings: ChargeRequest.Builder.() -> Unit,
 ) {
+    private val running = Semaphore(RUNNING_CHARGES_MAX)
+
     /** Reads the invoice before each call, because it may have changed. */
     suspend fun collect(readInvoice: suspend () -> Invoice) {
         while (true) {
             val wait =
                 try {
                     val invoice = readInvoice()
-                    val response = charge(invoice)
+                    val response = running.withPermit { charge(invoice) }
                     // Mark the invoice as paid in your database here, and tell somebody.
                     if (response.isPaid) println("${invoice.id} is paid")
                     if (response.needsPerson()) println("${invoice.id} needs a person")
@@ -196,6 +203,7 @@ fun main(files: Array<String>) {
     Runtime.getRuntime().addShutdownHook(thread(start = false) { client.drain() })
     val run =
         MonthlyRun(client, provider, waitAfterDecline = Duration.ofDays(1)) {
+            provider("acme") // billingd pauses charges while this provider is down.
             inFlight(Duration.ofHours(36)) // The longest time until the search shows a payment.
         }
     runBlocking {

@@ -32,7 +32,8 @@ def collect(invoice: Invoice) -> billingd.ChargeResult:
     return billing.charge_once(
         invoice.id, total_minor=invoice.total_minor, currency=invoice.currency,
         customer_id=invoice.customer_id, version=invoice.version, send=partial(send, invoice),
-        sends_reference=True, keys_honoured=7 * 86400,  # Only if all instances use one region.
+        provider="adyen", sends_reference=True,
+        keys_honoured=7 * 86400,  # Only if all instances use one region.
     )  # fmt: skip
 
 

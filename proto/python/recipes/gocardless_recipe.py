@@ -19,7 +19,8 @@ def collect(invoice: Invoice) -> billingd.ChargeResult:
     return billing.charge_once(
         invoice.id, total_minor=invoice.total_minor, currency=invoice.currency,
         customer_id=invoice.customer_id, version=invoice.version, send=partial(send, invoice),
-        sends_reference=True, look_up=partial(look_up, invoice), in_flight=36 * 3600,
+        provider="gocardless", sends_reference=True, look_up=partial(look_up, invoice),
+        in_flight=36 * 3600,
     )  # fmt: skip
 
 

@@ -20,7 +20,7 @@ def collect(invoice: Invoice) -> billingd.ChargeResult:
     return billing.charge_once(
         invoice.id, total_minor=invoice.total_minor, currency=invoice.currency,
         customer_id=invoice.customer_id, version=invoice.version, send=partial(send, invoice),
-        sends_reference=True, look_up=partial(look_up, invoice),
+        provider="stripe", sends_reference=True, look_up=partial(look_up, invoice),
         in_flight=2 * 3600,  # The search can lag by an hour.
     )  # fmt: skip
 

@@ -379,7 +379,7 @@ class Guide(unittest.TestCase):
 
     def setUp(self) -> None:
         program = first_program("own-charge.md")
-        program = re.sub(r'Client\(".*"', f'Client("{ENDPOINTS}", timeout={PATIENCE}', program)
+        program = re.sub(r'Client\("[^"]*"', f'Client("{ENDPOINTS}", timeout={PATIENCE}', program)
         program = program.replace("in_flight=36 * 3600", "in_flight=1, send_window=3")
         functions, _loop = program.split("for instance in")
         self.program: dict[str, Any] = {"print": lambda *_: None}
@@ -435,14 +435,25 @@ class Guide(unittest.TestCase):
             status = self.program["look_up"](LookUp("R", True, "PM-awaited"))
             self.assertEqual(status.payment_id, found.pop()["id"])
 
-    def test_a_provider_that_refuses_connections_for_a_while_needs_no_person(self) -> None:
+    def test_the_run_goes_on_by_itself_after_an_outage(self) -> None:
         invoices = [f"down-{number}" for number in range(60)]
-        self.is_down = True
-        self.assertFalse(self.has_charged(invoices))
-        self.is_down = False
-        self.assertNotIn("down-", billingctl("invoice", "list", "--needs-person", "-o", "name"))
-        wait_until(lambda: self.has_charged(invoices))
+        collect = self.program["collect"]
+        failures = self.program["logging"].exception
+
+        def collect_sooner(invoice_id: str) -> float | None:
+            """The provider is back after the first pass. No wait is longer than a second."""
+            self.invoice_id = invoice_id
+            self.is_down = invoice_id not in self.program["invoices"]
+            row = {"total_minor": 4900, "version": 1, "is_paid": False}
+            self.program["invoices"].setdefault(invoice_id, row)
+            seconds = collect(invoice_id)
+            return None if seconds is None else min(seconds, 1)
+
+        self.program["collect"] = collect_sooner
+        self.program["run"](invoices)
+        self.assertIn(failures.call_count, range(10, 16))
         self.assertCountEqual([payment["invoice_id"] for payment in self.books.values()], invoices)
+        self.assertNotIn("down-", billingctl("invoice", "list", "--needs-person", "-o", "name"))
 
     def send_webhook(self, kind: str, minutes_ago: int, details: dict[str, Any]) -> None:
         """Sends an event about the only payment."""

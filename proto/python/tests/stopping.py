@@ -186,7 +186,7 @@ for number in range(7):
         page = (Path(__file__).parents[3] / "docs/operate/go-live.md").read_text()
         blocks = [block.split("```")[0] for block in page.split("```python\n")[1:]]
         (program,) = (block for block in blocks if "SIGTERM" in block)
-        program = re.sub(r'Client\(".*"', f'Client("{ENDPOINTS}", timeout={PATIENCE}', program)
+        program = re.sub(r'Client\("[^"]*"', f'Client("{ENDPOINTS}", timeout={PATIENCE}', program)
         program = program.replace("\ntry:", f"{self.SLOW_CHARGES}\ntry:")
         command = [sys.executable, "-B", "-c", program]
         pipe = subprocess.PIPE

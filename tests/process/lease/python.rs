@@ -239,6 +239,37 @@ async fn a_client_goes_on_with_a_new_cluster_at_its_endpoints() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs Python"]
+async fn an_outage_pauses_only_the_provider_that_the_client_or_the_call_names() -> Result<()> {
+    passes_with_one_node("outages.py").await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn the_client_reads_and_awaits_events() -> Result<()> {
+    let Some(mut python) = python_running("events.py") else {
+        return Ok(());
+    };
+    python.env("BILLINGD_PROGRAM", binary("billingd")?);
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
+    passes(python, &mut cluster).await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn the_guides_loops_follow_the_events_through_a_killed_leader() -> Result<()> {
+    let Some(mut python) = python_running("events_guide.py") else {
+        return Ok(());
+    };
+    let (_folder, mut cluster) = start_cluster(3, &[]).await?;
+    let leader = cluster.wait_for_leader().await?;
+    python
+        .env("BILLINGD_PROGRAM", binary("billingd")?)
+        .env("LEADER_PROCESS", cluster.node(leader)?.pid().to_string());
+    passes(python, &mut cluster).await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
 async fn an_application_changes_its_invoice() -> Result<()> {
     passes_with_one_node("own_invoices.py").await
 }

@@ -1,6 +1,7 @@
 """The cases that the recipes share. The provider's books judge each one."""
 
 from dataclasses import replace
+from typing import Any
 
 import pytest
 from billingd import ChargeReason
@@ -132,6 +133,17 @@ def test_a_look_up_takes_no_other_payment(shop: Shop) -> None:
 
 
 @with_look_up
+def test_a_run_calls_again_after_an_error(
+    shop: Shop, common: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(common, "WAIT_AFTER_ERROR_S", 0.1)
+    invoices = {name: replace(shop.invoice, id=name) for name in (new_id("inv"), new_id("inv"))}
+    shop.mock.loses_next_reply = True
+    common.run(invoices, invoices.get, shop.recipe.collect)
+    assert shop.mock.held == 2 * TOTAL
+    assert [common.billing.get_own_invoice(name).due_minor for name in invoices] == [0, 0]
+
+
 def test_a_look_up_raises_while_the_provider_is_down(shop: Shop) -> None:
     shop.lose_reply()
     shop.mock.fails_reads = True

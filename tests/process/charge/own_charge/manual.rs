@@ -13,6 +13,11 @@ const PAGE: &str = include_str!("../../../../docs/reference/grpc.md");
 const CHARGE_HERE: &str = "# Charge the customer here";
 /// The provider's books are a file, with one line for each charge.
 const CHARGE: &str = "print(permission.amount_minor, file=open('books', 'a'), flush=True) #";
+/// The program exits with the state's message, where it would wait for its next call.
+const EXIT_AT_WAIT: (&str, &str) = (
+    "time.sleep(state.call_again_in_ms / 1000)",
+    "sys.exit(state.message)",
+);
 
 /// Runs the page's program with these replacements. It must exit with `code` and print `words`.
 async fn run_program(
@@ -62,7 +67,8 @@ async fn a_second_instance_does_not_charge_after_the_first_has_died() -> Result<
     .await?;
 
     let refusal = (1, "may have charged the customer");
-    run_program(&cluster, &python, &[(CHARGE_HERE, CHARGE)], refusal).await?;
+    let second = [(CHARGE_HERE, CHARGE), EXIT_AT_WAIT];
+    run_program(&cluster, &python, &second, refusal).await?;
     assert_eq!(books(&cluster), "4900\n");
     cluster.stop().await
 }
@@ -77,12 +83,13 @@ async fn a_late_fee_is_not_charged_until_the_total_is_corrected() -> Result<()> 
     let declined = [
         ("4900", "4400"),
         (r#"charged={"payment_id": "pay_30"}"#, "declined={}"),
+        EXIT_AT_WAIT,
     ];
     run_program(
         &cluster,
         &python,
         &declined,
-        (0, "the next attempt may begin in"),
+        (1, "the next attempt may begin in"),
     )
     .await?;
     billingctl(&cluster, "invoice retry inv-30", 0, &[]).await?;
@@ -109,5 +116,22 @@ async fn a_late_fee_is_not_charged_until_the_total_is_corrected() -> Result<()> 
     run_program(&cluster, &python, &with_fee, (0, "the invoice is paid")).await?;
     assert_eq!(books(&cluster), "4900\n");
     billingctl(&cluster, "invoice get inv-30", 0, &["PAID", "49.00"]).await?;
+    cluster.stop().await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn the_program_calls_again_after_a_decline() -> Result<()> {
+    let Some(python) = python_with("grpc_reflection") else {
+        return Ok(());
+    };
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
+    let declines_first = (
+        r#"dict(charged={"payment_id": "pay_30"})"#,
+        "dict(charged={}) if 'state' in globals() else dict(declined={'retry_in_ms': 1000})",
+    );
+    let changes = [(CHARGE_HERE, CHARGE), declines_first];
+    run_program(&cluster, &python, &changes, (0, "the invoice is paid")).await?;
+    assert_eq!(books(&cluster), "4900\n4900\n");
     cluster.stop().await
 }
