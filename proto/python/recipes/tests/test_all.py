@@ -144,6 +144,7 @@ def test_a_run_calls_again_after_an_error(
     assert [common.billing.get_own_invoice(name).due_minor for name in invoices] == [0, 0]
 
 
+@with_look_up
 def test_a_look_up_raises_while_the_provider_is_down(shop: Shop) -> None:
     shop.lose_reply()
     shop.mock.fails_reads = True
