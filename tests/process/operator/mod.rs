@@ -1,6 +1,8 @@
 //! What operators and clerks work with: `billingctl`, the web UI, metrics, traces and the manual.
 
+mod broken_charging;
 mod changed_ids;
+mod clerk;
 mod corrections;
 mod debts;
 mod dev;
@@ -10,6 +12,8 @@ mod manual;
 mod metrics;
 mod month;
 mod page;
+mod plain_words;
+mod proxy;
 mod results;
 mod traces;
 mod transfer_files;
