@@ -5,6 +5,7 @@
 use billing_proto::convert::WireEnum;
 use billing_proto::note;
 use billing_types::debt::ROW_CLOSED;
+use billing_types::limits::{TTL_MS_MAX, TTL_MS_MIN};
 use billing_types::{RetryInMs, ReviewReason, StopReason};
 
 use crate::text::{customer_name, money, span};
@@ -163,6 +164,20 @@ pub(crate) fn with_span(detail: &str, retry_in: Option<RetryInMs>) -> String {
 /// the ledger's own words are good enough.
 pub(crate) fn about_action(field: &str, bound: &str, currency: &str) -> Option<String> {
     match field {
+        "ttl_ms" => Some(match bound.strip_prefix("at most ") {
+            Some(rest) => {
+                let (max_ms, why) = rest.split_once(", ")?;
+                format!(
+                    "--ttl must be at most {}, {why}",
+                    span(max_ms.parse().ok()?)
+                )
+            }
+            None => format!(
+                "--ttl must be from {} to {}",
+                span(TTL_MS_MIN),
+                span(TTL_MS_MAX)
+            ),
+        }),
         "confirmed" => bound.strip_prefix("true: ").map(str::to_owned),
         "version" => Some("the invoice has changed since it was read".to_owned()),
         "number" => {

@@ -88,6 +88,10 @@ fn next_after(rejection: &Rejection) -> String {
         |why: &str, invoice: &InvoiceId| format!("{why}: billingctl invoice get {}", id(invoice));
     match rejection {
         Rejection::NotBootstrapped => "start every initial member once with --bootstrap".to_owned(),
+        Rejection::InvalidArgument { field, .. } if field == "ttl_ms" => {
+            "choose another --ttl; billingctl renews the lease for as long as its command runs"
+                .to_owned()
+        }
         Rejection::InvalidArgument { field, bound }
             if field == "to_invoice_id" && bound == "that of another invoice" =>
         {

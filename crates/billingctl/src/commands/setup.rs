@@ -545,18 +545,27 @@ fn application_steps(setup: &Setup) -> [String; 5] {
 }
 
 fn join_steps(setup: &Setup) -> Vec<String> {
-    let mut start = "  sudo billingd-first-start --bundle bundle".to_owned();
+    let start = "  sudo billingd-first-start --bundle bundle";
+    let join = format!("{start} join --cluster HOST:PORT");
+    let mut lines = vec![COPY_BUNDLES.to_owned()];
     if !setup.nodes.is_empty() {
-        start += " join --cluster HOST:PORT --replaces ID";
-    } else if !setup.standbys.is_empty() {
-        start += " join --cluster HOST:PORT";
+        lines.extend([
+            "To add a voter, with --allow-even if a further one follows at once:".to_owned(),
+            format!("{join} --voter"),
+            "Or, to replace a lost voter:".to_owned(),
+            format!("{join} --replaces ID"),
+            "Or, to restore a backup if no node is left:".to_owned(),
+            format!("{start} restore FILE"),
+        ]);
+    } else if setup.standbys.is_empty() {
+        lines.push(start.to_owned());
+    } else {
+        lines.push(join);
     }
-    let mut lines = vec![
-        COPY_BUNDLES.to_owned(),
-        start,
-        "The command replaces the bundle's copies of `tokens` and `ca.crt` by those of the cluster."
+    lines.push(
+        "Except in a restore, the command replaces the bundle's copies of `tokens` and `ca.crt` by those of the cluster."
             .to_owned(),
-    ];
+    );
     if !setup.workers.is_empty() {
         lines.extend([
             "A new worker needs the key, the API tokens and the settings of a running one. Pipe this into the command:".to_owned(),

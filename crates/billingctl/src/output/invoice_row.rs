@@ -39,7 +39,12 @@ impl Row for InvoiceRow {
         let lease = sent.lease.as_ref();
         vec![
             state.invoice_id().to_owned(),
-            status(sent.status),
+            // CSV and JSON keep the status PROCESSING for such an id.
+            if state.is_only_leased() {
+                "LEASED".to_owned()
+            } else {
+                status(sent.status)
+            },
             self.mode(),
             state.total_text(),
             state.to_collect_text(),

@@ -124,10 +124,15 @@ fn answers(nodes: &[Node]) -> impl Iterator<Item = (&str, &GetStatusResponse)> {
         .filter_map(|node| Some((node.endpoint.as_str(), node.answer.as_ref().ok()?)))
 }
 
+/// Returns the endpoint and the status of the node that has applied most.
+pub fn most_current(nodes: &[Node]) -> Option<(&str, &GetStatusResponse)> {
+    answers(nodes).max_by_key(|(_, status)| status.applied_index)
+}
+
 /// Returns the labelled values below the table: the ledger as the node sees it that has applied
 /// most, the state of an upgrade, and the disks. Empty when no node answered.
 pub fn ledger_lines(nodes: &[Node]) -> Vec<(&'static str, String)> {
-    let Some((_, status)) = answers(nodes).max_by_key(|(_, status)| status.applied_index) else {
+    let Some((_, status)) = most_current(nodes) else {
         return Vec::new();
     };
     let mut invoices = named(&status.invoices);
