@@ -87,11 +87,13 @@ pub fn other_reason(audience: Audience, state: &InvoiceFacts) -> Option<String> 
         let code = last_decline(state).filter(|_| bank_decline(state).is_none());
         return code.map(str::to_owned);
     }
+    // The reason is the application's own text, and no cause stands for it.
+    if state.has_own_charges() {
+        return Some(state.reason.clone());
+    }
     let cause = state.unpaid_cause();
     // The ledger stores the cause with each reason, and forgets it at a retry.
     let is_decline = |code| match cause {
-        // The reason is the application's own text.
-        _ if state.has_own_charges() => false,
         UnpaidCause::Unspecified => prose::repeats_decline(&state.reason, code),
         UnpaidCause::Declined
         | UnpaidCause::LackOfFunds

@@ -19,7 +19,10 @@ pub fn action_name(state: &InvoiceFacts, action: &ActionFacts) -> String {
     let currency = entry.and_then(|entry| entry.currency).or(state.currency);
     let code = currency.as_ref().map_or("", |currency| currency.as_str());
     let sum = money(action.amount.into(), code);
-    let kind = kind_name(entry.map_or(EntryKind::Unspecified, |entry| entry.kind));
+    let kind = match entry.map_or(EntryKind::Unspecified, |entry| entry.kind) {
+        EntryKind::Dispute if state.has_own_charges() => "return",
+        kind => kind_name(kind),
+    };
     let named = format!("{kind} \"{id}\"");
     let of_sum = match action.amount {
         0 => String::new(),

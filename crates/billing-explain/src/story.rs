@@ -61,11 +61,17 @@ pub fn events_for(
     state: &InvoiceFacts,
     zone: &TimeZone,
 ) -> Vec<Event> {
+    // The words of an application or a person stay, even if they sound technical.
+    let audience = if state.has_own_charges() {
+        Audience::Operator
+    } else {
+        audience
+    };
     let mut events: Vec<Event> = Vec::new();
     for (nth, record) in records.iter().enumerate() {
         let text = match AuditRecord::from_canonical(&record.canonical, CHAIN_START) {
             Ok(decoded) if is_told_by_neighbour(&decoded.what, records, nth) => None,
-            Ok(decoded) => own_charge_sentence(audience, state, &decoded.what)
+            Ok(decoded) => own_charge_sentence(state, &decoded.what)
                 .or_else(|| sentence(audience, decoded, state.currency_code(), zone)),
             // A newer server has kinds of records that this program cannot decode.
             Err(_) => Some(format!("{}: {}", record.what, record.detail)),
@@ -143,17 +149,10 @@ fn citing(sentence: &str, words: Option<impl ToString>) -> String {
 }
 
 /// None: workers charge the invoice, or [`sentence`] is true for this event too.
-fn own_charge_sentence(
-    audience: Audience,
-    state: &InvoiceFacts,
-    event: &AuditEvent,
-) -> Option<String> {
+fn own_charge_sentence(state: &InvoiceFacts, event: &AuditEvent) -> Option<String> {
     state.own_charge()?;
     let (sentence, cited) = own_charge::event(event)?;
-    Some(citing(
-        &sentence,
-        cited.map(|words| audience.reason(&words)),
-    ))
+    Some(citing(&sentence, cited))
 }
 
 /// None: the record makes no difference to the customer.
@@ -300,7 +299,7 @@ fn sentence(
                     format!("Refund {id} gave back {sum} of payment {payment}.")
                 }
                 EntryKind::Dispute { payment } => {
-                    format!("A chargeback took back {sum} of payment {payment} ({id}).")
+                    format!("A bank took back {sum} of payment {payment} ({id}).")
                 }
             }
         }
@@ -522,6 +521,10 @@ fn standing(audience: Audience, state: &InvoiceFacts) -> String {
             [only] => citing("It is paid. The payment's reference is", Some(*only)),
             all => format!("It is paid. The payments are {}.", all.join(", ")),
         },
+        // Whichever tool shows an application's invoice, its reader may be a clerk.
+        InvoiceStatus::Review if audience == Audience::Clerk || state.has_own_charges() => {
+            format!("It needs a decision: {}", question(state))
+        }
         InvoiceStatus::Review => format!("It needs an operator's decision: {}", question(state)),
         InvoiceStatus::Cancelled => "It is cancelled.".into(),
         InvoiceStatus::Unspecified => "This version of billingctl does not know its status.".into(),
@@ -567,9 +570,15 @@ fn balance_sentences(state: &InvoiceFacts) -> Vec<String> {
         [] => unless_all(to_collect),
         _ => to_collect,
     };
+    // An application does not say whether a return is a chargeback or a returned debit.
+    let taken_back = if state.has_own_charges() {
+        "Returns have taken back"
+    } else {
+        "Chargebacks have taken back"
+    };
     let parts = [
         ("Credit notes lower it by", balance.credited),
-        ("Chargebacks have taken back", balance.disputed),
+        (taken_back, balance.disputed),
         ("The paid amount is", paid),
         ("Refunds have given back", balance.refunded),
         ("The open amount is", open),
@@ -701,7 +710,7 @@ fn outlook(
     zone: &TimeZone,
 ) -> Option<String> {
     let reopen = match audience {
-        Audience::Clerk => "an operator can reopen it.".to_owned(),
+        Audience::Clerk => "reopen it.".to_owned(),
         Audience::Operator => format!(
             "billingctl invoice requeue {} --reason TEXT",
             quoted(state.invoice_id())
@@ -725,6 +734,9 @@ fn outlook(
         InvoiceStatus::Pending if !state.is_submitted() => return None,
         InvoiceStatus::Pending => next_charge_sentence(state, now_ms, zone),
         InvoiceStatus::Failed => "No charge follows.".into(),
+        InvoiceStatus::Processing if state.is_only_leased() => {
+            "A program holds a lease on this id, and may use it only as a lock.".into()
+        }
         InvoiceStatus::Processing | InvoiceStatus::Charging => {
             "The invoice is being worked on. Look again in a minute.".into()
         }

@@ -18,7 +18,7 @@ use billing_proto::v1::{
     collection_service_client::CollectionServiceClient, debt_service_client::DebtServiceClient,
     invoice_service_client::InvoiceServiceClient, journal_service_client::JournalServiceClient,
     lease_service_client::LeaseServiceClient, own_payment_service_client::OwnPaymentServiceClient,
-    report_service_client::ReportServiceClient,
+    report_service_client::ReportServiceClient, search_service_client::SearchServiceClient,
 };
 use billing_types::Rejection;
 use futures::future::BoxFuture;
@@ -160,6 +160,17 @@ impl Api {
         request.stale_ok = true;
         let found = self.balances().get_balances(request).await?.into_inner();
         Ok(found.invoices.into_iter().map(InvoiceFacts::from).collect())
+    }
+
+    /// Returns the ids of the invoices that have one of these payments or references, by the indexes
+    /// of the node's own copy. Empty also while the node indexes its archive.
+    pub async fn ids_with_names(&self, names: Vec<String>) -> Result<Vec<String>, Status> {
+        let mut request = v1::FindInvoiceIdsRequest::default();
+        request.names = names;
+        request.stale_ok = true;
+        let mut searches = SearchServiceClient::new(self.clone());
+        let found = searches.find_invoice_ids(request).await?.into_inner().found;
+        Ok(found.into_iter().map(|one| one.invoice_id).collect())
     }
 
     /// Returns these invoices as they are, and as [`Api::send`] would leave them, by the node's own

@@ -117,7 +117,7 @@ fn why(state: &InvoiceFacts) -> String {
         }
         // The newest decline may be older than that payment.
         InvoiceStatus::Failed if sums.disputed > 0 => {
-            format!("A chargeback took back {}.", text(sums.disputed))
+            format!("A bank took back {}.", text(sums.disputed))
         }
         InvoiceStatus::Failed if state.lost_a_payment() => {
             "A payment was voided. The customer may have been refunded.".into()
@@ -173,17 +173,22 @@ impl Search {
     }
 
     /// Whether the invoice has every word. A word may be a part of an id, a name or a reference,
-    /// also of an entry that no longer counts. In the other cells it must be a whole word, or `20`
-    /// would find each invoice by its date.
+    /// also of an entry or a payment that does not count. In the other cells and in an attempt's
+    /// reference it must be a whole word, or `20` would find each invoice by its date.
     pub fn finds(&self, state: &InvoiceFacts) -> bool {
         let row = Row::new(state, &self.zone);
         let entries = state.entries.iter().map(|entry| entry.id.as_str());
         let struck = state.struck_payments.iter().map(|id| id.as_str());
+        let own = state.own_charge();
+        let pending = state.pending_payments().iter();
+        let lost = own.iter().flat_map(|own| &own.lost);
         let names: Vec<String> = [row.id, &row.customer]
             .into_iter()
             .chain(row.payments)
             .chain(entries)
             .chain(struck)
+            .chain(pending.map(|payment| payment.payment_id.as_str()))
+            .chain(lost.map(|payment| payment.payment_id.as_str()))
             .map(|name| NameSearch::comparable(&clean(name)))
             .collect();
         let status = status_name(row.status);
@@ -197,7 +202,11 @@ impl Search {
             row.reason,
         ];
         self.words.iter().all(|word| {
-            let mut cell_words = cells.iter().flat_map(|cell| cell.split_whitespace());
+            let attempts = own.iter().flat_map(|own| &own.attempts);
+            let mut cell_words = cells
+                .iter()
+                .flat_map(|cell| cell.split_whitespace())
+                .chain(attempts.map(|attempt| attempt.reference.as_str()));
             names.iter().any(|name| name.contains(word))
                 || cell_words.any(|shown| folded(shown) == *word)
         })

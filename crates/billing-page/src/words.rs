@@ -43,7 +43,7 @@ pub fn group_name(group: ReportGroup) -> &'static str {
 /// Returns the name of a sum in an invoice's balance, given its label in `billingctl`.
 pub fn sum_name(label: &str) -> String {
     match label {
-        "disputed" => "Charged back".to_owned(),
+        "disputed" => "Returned".to_owned(),
         "other money" => "Paid by other money".to_owned(),
         "gap" => group_name(ReportGroup::Gap).to_owned(),
         label => capitalized(label),
@@ -51,10 +51,10 @@ pub fn sum_name(label: &str) -> String {
 }
 
 /// Returns the kind of an entry. The ledger records a dispute only once the bank has taken the
-/// money, so it is a chargeback.
+/// money, so it is a return: a chargeback, or a returned debit.
 pub fn entry_name(kind: EntryKind) -> String {
     match kind {
-        EntryKind::Dispute => "Chargeback".to_owned(),
+        EntryKind::Dispute => "Return".to_owned(),
         kind => capitalized(kind_name(kind)),
     }
 }

@@ -346,7 +346,7 @@ fn subject(request: &Request<'_>) -> Markup {
             (entries(state, request.now.time_zone()))
         }
         @if state.lost_a_payment() {
-            (banner("warn", "A payment was voided or charged back.",
+            (banner("warn", "A payment was voided or returned.",
                 "Money may have gone back to the customer.", html! {}))
         }
         @if action == Action::NotCharged && look_up_in_ms > 0 {

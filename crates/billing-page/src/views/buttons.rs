@@ -126,8 +126,8 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
         ),
         Action::Return => (
             "Record a return",
-            "You confirm that a bank has taken this money back, as in a chargeback. It is owed \
-             again, and an invoice that it has paid waits for your retry.",
+            "You confirm that a bank has taken this money back, as with a chargeback or a returned \
+             debit. It is owed again, and an invoice that it has paid waits for your retry.",
         ),
         Action::Counted => (
             "The payment is already deducted",

@@ -96,6 +96,7 @@ fn entry_choice(action: Action, state: &InvoiceFacts, form: &Form) -> Markup {
                     @match action {
                         Action::Refund => "Refunded payment",
                         Action::Return => "Returned payment",
+                        Action::Reverse => "Reversed return or refund",
                         _ => "Entry",
                     }
                 }
@@ -278,6 +279,7 @@ fn amount_input(action: Action, state: &InvoiceFacts, form: &Form) -> Markup {
             "Amount",
             "As in the bank statement, with its decimal places.",
         ),
+        Action::Return => ("Amount", "Without any fee, and with its decimal places."),
         _ => ("Amount", DECIMALS_HINT),
     };
     let currency = match (action, form.picked_entry(state)) {
@@ -308,7 +310,8 @@ fn reference_input(action: Action, form: &Form) -> Markup {
         ),
         Action::Return => (
             "Return reference",
-            "The provider's id of the return or the dispute.",
+            "The provider's id of the return or the dispute. Copy it exactly, so that a later \
+             webhook or export counts as a repeat.",
         ),
         _ => (
             "Payment reference",

@@ -107,7 +107,7 @@ pub fn sums(visit: &Visit<'_>, report: &Result<GetReportResponse, Status>) -> Ma
             div.heading {
                 h2 { "Money" }
                 p.note {
-                    "The month is in UTC, after refunds and chargebacks. Open includes what has "
+                    "The month is in UTC, after refunds and returns. Open includes what has "
                     "failed or has an unknown outcome, and no amount that is in question."
                 }
             }

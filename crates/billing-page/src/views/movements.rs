@@ -19,7 +19,7 @@ type Column = (&'static str, fn(&Total) -> i128);
 const PARTS: [Column; 5] = [
     ("Received", |total| total.received),
     ("Refunded", |total| total.refunded),
-    ("Charged back", |total| total.disputed),
+    ("Returned", |total| total.disputed),
     ("Net at the provider", |total| {
         total.net() - total.by_transfer
     }),

@@ -2,6 +2,9 @@
 //! checks. Needs `chromium` on the PATH, and the packages of package.json in NODE_PATH.
 
 mod both_tools;
+mod returns;
+mod search;
+mod stalled;
 
 use std::time::{Duration, UNIX_EPOCH};
 
