@@ -2,6 +2,7 @@
 //! between files, words that a crate must not use, and links. If a rule is wrong, change it here and
 //! in crates/README.md in one commit.
 
+mod alerts;
 mod annex;
 mod imports;
 mod product_code;

@@ -54,10 +54,9 @@ pub struct Prometheus {
 impl Prometheus {
     pub async fn start(folder: &Path, config: &str) -> Result<Prometheus> {
         fs::write(folder.join("prometheus.yml"), config.replace("15s", "1s"))?;
-        fs::write(
-            folder.join("alerts.yml"),
-            shipped("alerts.yml")?.replace("15s", "1s"),
-        )?;
+        for rules in ["alerts.yml", "worker-alerts.yml"] {
+            fs::write(folder.join(rules), shipped(rules)?.replace("15s", "1s"))?;
+        }
         let address = format!("127.0.0.1:{}", free_ports(1)?[0]);
         let mut command = Command::new("prometheus");
         command
@@ -149,6 +148,13 @@ pub async fn check_queries(prometheus: &mut Prometheus, program: Program) -> Res
         metrics.extend(words.filter(|word| word.contains("billingd") || word.contains("process_")));
     }
     ensure!(metrics.len() > 20, "{metrics:?}");
+    let has_worker_rules = metrics
+        .iter()
+        .any(|metric| Program::of(metric) == Program::Worker);
+    ensure!(
+        has_worker_rules == (program == Program::Worker),
+        "{metrics:?}"
+    );
     for metric in metrics
         .into_iter()
         .filter(|metric| Program::of(metric) == program)

@@ -55,7 +55,7 @@ tests:
         values: 3000+60x90
       - series: billingd_charges_allowed{ledger="ill", instance="1"}
         values: 0+0x90
-      - series: billingd_provider_paused{ledger="ill", instance="1", provider="stripe"}
+      - series: billingd_provider_paused{ledger="ill", instance="1", provider="adyen"}
         values: 1+0x90
       - series: billingd_applied_index{ledger="ok", instance="1"}
         values: 900+0x90
@@ -119,7 +119,7 @@ tests:
           - { labels: '{alertname="BillingdUnexpectedPayment", ledger="ill"}', value: 1 }
           - { labels: '{alertname="BillingdInvoicesNeedPerson", ledger="ill"}', value: 1 }
 
-  - name: each lasting reason to need a person alerts once, and a worker's restart does not
+  - name: each lasting reason to need a person alerts once, and one that soon ends does not
     interval: 1m
     input_series:
       - series: billingd_applied_index{ledger="ill", instance="1"}
@@ -141,7 +141,7 @@ tests:
         values: 1+0x90
       - series: billingd_applied_index{ledger="ok", instance="1"}
         values: 900+0x90
-      - series: billingd_invoices_needing_person{ledger="ok", instance="1", reason="no_worker"}
+      - series: billingd_invoices_needing_person{ledger="ok", instance="1", reason="stalled"}
         values: 0+0x59 500+0x10 0+0x20
       - series: billingd_applied_index{ledger="ok", instance="2"}
         values: 800+0x90
@@ -184,6 +184,179 @@ tests:
         eval_time: 31m
         exp_samples:
           - { labels: '{alertname="BillingdRunStalled", ledger="ill"}', value: 1 }
+
+  - name: withheld permissions alert at once, once for each provider, and for 15 minutes more
+    interval: 1m
+    input_series:
+      - series: billingd_provider_withheld{ledger="ill", instance="1", provider="adyen"}
+        values: 0+0x4 1+0x19 0+0x30
+      - series: billingd_provider_withheld{ledger="ill", instance="2", provider="adyen"}
+        values: 0+0x4 1+0x19 0+0x30
+      - series: billingd_own_refusals_total{ledger="ill", instance="1", provider="adyen", reason="withheld"}
+        values: 0+0x4 9+9x19 180+0x30
+      - series: billingd_provider_withheld{ledger="ill", instance="1", provider="mollie"}
+        values: 0+0x55
+      - series: billingd_provider_withheld{ledger="ok", instance="1", provider="adyen"}
+        values: 0+0x55
+      - series: billingd_own_refusals_total{ledger="ok", instance="1", provider="adyen", reason="paused"}
+        values: 0+9x55
+    promql_expr_test:
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="BillingdPermissionsWithheld", ledger="ill", provider="adyen"}', value: 1 }
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 38m
+        exp_samples:
+          - { labels: '{alertname="BillingdPermissionsWithheld", ledger="ill", provider="adyen"}', value: 1 }
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 41m
+        exp_samples: []
+
+  - name: an outage between two scrapes alerts, and an old one that Prometheus first sees does not
+    interval: 1m
+    input_series:
+      - series: billingd_ready{ledger="ill", instance="1"}
+        values: 1+0x50
+      - series: billingd_own_refusals_total{ledger="ill", instance="1", provider="adyen", reason="withheld"}
+        values: 7+0x19 40+0x30
+      - series: billingd_own_refusals_total{ledger="ill", instance="1", provider="mollie", reason="withheld"}
+        values: _x20 33+0x30
+      - series: billingd_ready{ledger="ok", instance="1"}
+        values: _x18 1+0x32
+      - series: billingd_own_refusals_total{ledger="ok", instance="1", provider="adyen", reason="withheld"}
+        values: _x18 33+0x32
+    promql_expr_test:
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 19m
+        exp_samples: []
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="BillingdPermissionsWithheld", ledger="ill", provider="adyen"}', value: 1 }
+          - { labels: '{alertname="BillingdPermissionsWithheld", ledger="ill", provider="mollie"}', value: 1 }
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 36m
+        exp_samples: []
+
+  - name: failing charges alert once for each provider, but not for a moment or on a node that is cut off
+    interval: 1m
+    input_series:
+      - series: billingd_ready{ledger="ill", instance="1"}
+        values: 1+0x30
+      - series: billingd_ready{ledger="ill", instance="2"}
+        values: 1+0x30
+      - series: billingd_provider_failing{ledger="ill", instance="1", provider="adyen"}
+        values: 0+0x30
+      - series: billingd_provider_failing{ledger="ill", instance="2", provider="adyen"}
+        values: 0+0x4 1+0x9 0+0x15
+      - series: billingd_provider_failing{ledger="ill", instance="1", provider="unnamed"}
+        values: 0+0x4 1+0x9 0+0x15
+      - series: billingd_provider_failing{ledger="ill", instance="2", provider="unnamed"}
+        values: 0+0x4 1+0x9 0+0x15
+      - series: billingd_provider_failing{ledger="ill", instance="1", provider="mollie"}
+        values: 0+0x30
+      - series: billingd_ready{ledger="ok", instance="1"}
+        values: 1+0x30
+      - series: billingd_provider_failing{ledger="ok", instance="1", provider="adyen"}
+        values: 0+0x4 1 1 0+0x23
+      - series: billingd_provider_recent_failures{ledger="ok", instance="1", provider="adyen"}
+        values: 0+0x4 12 12 50+0x23
+      - series: billingd_ready{ledger="cut-off", instance="2"}
+        values: 0+0x30
+      - series: billingd_provider_failing{ledger="cut-off", instance="2", provider="adyen"}
+        values: 1+0x30
+    promql_expr_test:
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples: []
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - { labels: '{alertname="BillingdChargesFailing", ledger="ill", provider="adyen"}', value: 1 }
+          - { labels: '{alertname="BillingdChargesFailing", ledger="ill", provider="unnamed"}', value: 1 }
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: []
+
+  - name: a burst of failures alerts, although the run has gone on at the next scrape
+    interval: 1m
+    input_series:
+      - series: billingd_ready{ledger="ill", instance="1"}
+        values: 1+0x30
+      - series: billingd_provider_failing{ledger="ill", instance="1", provider="unnamed"}
+        values: 0+0x4 1 0+0x24
+      - series: billingd_provider_recent_failures{ledger="ill", instance="1", provider="unnamed"}
+        values: 2+0x4 100 3+0x24
+    promql_expr_test:
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - { labels: '{alertname="BillingdChargesFailing", ledger="ill", provider="unnamed"}', value: 1 }
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 21m
+        exp_samples: []
+
+  - name: silence alerts once after the period that the operator has set, and ends with a call
+    interval: 1m
+    input_series:
+      - series: billingd_applied_index{ledger="ill", instance="1"}
+        values: 50+0x30
+      - series: billingd_application_silent_seconds{ledger="ill", instance="1"}
+        values: 0+60x19 0+60x9
+      - series: billingd_application_silence_max_seconds{ledger="ill", instance="1"}
+        values: 600+0x30
+      - series: billingd_applied_index{ledger="ill", instance="2"}
+        values: 50+0x30
+      - series: billingd_application_silent_seconds{ledger="ill", instance="2"}
+        values: 0+60x19 0+60x9
+      - series: billingd_application_silence_max_seconds{ledger="ill", instance="2"}
+        values: 600+0x30
+      - series: billingd_applied_index{ledger="ok", instance="1"}
+        values: 900+0x30
+      - series: billingd_application_silent_seconds{ledger="ok", instance="1"}
+        values: 0+60x9 0+60x9 0+60x9
+      - series: billingd_application_silence_max_seconds{ledger="ok", instance="1"}
+        values: 600+0x30
+      - series: billingd_applied_index{ledger="ok", instance="2"}
+        values: 800+0x30
+      - series: billingd_application_silent_seconds{ledger="ok", instance="2"}
+        values: 9000+60x30
+      - series: billingd_applied_index{ledger="unset", instance="1"}
+        values: 50+0x30
+      - series: billingd_application_silent_seconds{ledger="unset", instance="1"}
+        values: 9000000+60x30
+    promql_expr_test:
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: []
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - { labels: '{alertname="BillingdApplicationSilent", ledger="ill"}', value: 1 }
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
+
+  - name: an invoice whose calls are refused needs a person like any other
+    interval: 1m
+    input_series:
+      - series: billingd_applied_index{ledger="ill", instance="1"}
+        values: 50+0x20
+      - series: billingd_invoices_needing_person{ledger="ill", instance="1", reason="begin_refused"}
+        values: 1+0x20
+      - series: billingd_applied_index{ledger="ok", instance="1"}
+        values: 50+0x20
+      - series: billingd_invoices_needing_person{ledger="ok", instance="1", reason="begin_refused"}
+        values: 0+0x20
+    promql_expr_test:
+      - expr: count by (alertname, ledger, reason) (ALERTS{alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - { labels: '{alertname="BillingdInvoicesNeedPerson", ledger="ill", reason="begin_refused"}', value: 1 }
 
   - name: a cluster without a ready node is unavailable, and an election is no outage
     interval: 1m
@@ -425,128 +598,6 @@ tests:
           - { labels: '{alertname="BillingdClusterReplaced", ledger="ill"}', value: 1 }
           - { labels: '{alertname="BillingdDiskHangs", ledger="ill"}', value: 1 }
 
-  - name: a broken source and held rows alert, and a short outage does not
-    interval: 1m
-    input_series:
-      - series: billingd_worker_source_up{ledger="ill", instance="w"}
-        values: 0+0x90
-      - series: billingd_worker_source_problems{ledger="ill", instance="w"}
-        values: 2+0x90
-      - series: billingd_worker_source_up{ledger="ok", instance="w"}
-        values: 1+0x27 0+0x5 1+0x50
-      - series: billingd_worker_source_problems{ledger="ok", instance="w"}
-        values: 0+0x27 1+0x5 0+0x50
-    promql_expr_test:
-      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
-        eval_time: 32m
-        exp_samples:
-          - { labels: '{alertname="BillingdSourceDown", ledger="ill"}', value: 1 }
-          - { labels: '{alertname="BillingdSourceRowsHeld", ledger="ill"}', value: 1 }
-
-  - name: a provider in trouble alerts, and declines by banks do not
-    interval: 1m
-    input_series:
-      - series: billingd_worker_ready{ledger="ill", instance="w"}
-        values: 0+0x90
-      - series: billingd_gate_requests_total{ledger="ill", instance="w", answer="charged"}
-        values: 0+70x90
-      - series: billingd_gate_requests_total{ledger="ill", instance="w", answer="no_response"}
-        values: 0+20x90
-      - series: billingd_gate_requests_total{ledger="ill", instance="w", answer="rate_limited"}
-        values: 0+10x90
-      - series: billingd_gate_webhooks_total{ledger="ill", instance="w", result="bad_signature"}
-        values: 0+1x90
-      - series: billingd_worker_ready{ledger="ok", instance="w"}
-        values: 1+0x90
-      - series: billingd_gate_requests_total{ledger="ok", instance="w", answer="declined"}
-        values: 0+90x90
-      - series: billingd_gate_requests_total{ledger="ok", instance="w", answer="no_response"}
-        values: 0+8x90
-      - series: billingd_gate_requests_total{ledger="ok", instance="w", answer="rate_limited"}
-        values: 0+2x90
-      - series: billingd_gate_webhooks_total{ledger="ok", instance="w", result="bad_signature"}
-        values: 0+1x90
-      - series: billingd_gate_webhooks_total{ledger="ok", instance="w", result="ignored"}
-        values: 0+9x90
-    promql_expr_test:
-      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
-        eval_time: 32m
-        exp_samples:
-          - { labels: '{alertname="BillingdWorkerNotReady", ledger="ill"}', value: 1 }
-          - { labels: '{alertname="BillingdProviderFailing", ledger="ill"}', value: 1 }
-          - { labels: '{alertname="BillingdProviderLimitsRate", ledger="ill"}', value: 1 }
-          - { labels: '{alertname="BillingdWebhooksRefused", ledger="ill"}', value: 1 }
-
-  - name: the provider rejects the only payer of a quiet hour, and no engineer is woken
-    interval: 1m
-    input_series:
-      - series: billingd_gate_requests_total{ledger="ok", instance="w", answer="ok"}
-        values: 0+1x60
-      - series: billingd_gate_requests_total{ledger="ok", instance="w", answer="rejected"}
-        values: 0+2x60
-      - series: billingd_api_calls_total{ledger="ok", route="charge", result="refused"}
-        values: 0+1x60
-      - series: billingd_api_calls_total{ledger="ok", route="charge", result="unavailable"}
-        values: 0+0x60
-    promql_expr_test:
-      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
-        eval_time: 30m
-        exp_samples: []
-
-  - name: a refused key and a finding without an invoice alert once they last
-    interval: 1m
-    input_series:
-      - series: billingd_worker_secret_file_refused{ledger="ill", instance="w", secret="provider_key"}
-        values: 1+0x20
-      - series: billingd_worker_secret_file_refused{ledger="ok", instance="w", secret="provider_key"}
-        values: 0+0x17 1 1 1
-      - series: billingd_applied_index{ledger="ill", instance="1"}
-        values: 9+0x20
-      - series: billingd_findings_without_invoice{ledger="ill", instance="1"}
-        values: 2+0x20
-      - series: billingd_applied_index{ledger="ok", instance="1"}
-        values: 9+0x20
-      - series: billingd_findings_without_invoice{ledger="ok", instance="1"}
-        values: 0+0x20
-    promql_expr_test:
-      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
-        eval_time: 20m
-        exp_samples:
-          - { labels: '{alertname="BillingdSecretFileRefused", ledger="ill"}', value: 1 }
-          - { labels: '{alertname="BillingdFindingsWithoutInvoice", ledger="ill"}', value: 1 }
-
-  - name: a worker is down or refused, or its API fails
-    interval: 1m
-    input_series:
-      - series: up{job="billing-worker", ledger="ill", instance="w"}
-        values: 0+0x20
-      - series: up{job="billing-worker", ledger="ok", instance="w"}
-        values: 1+0x20
-      - series: billingd_worker_account_errors_total{ledger="ill", instance="w"}
-        values: 0+1x20
-      - series: billingd_worker_account_errors_total{ledger="ok", instance="w"}
-        values: 3+0x20
-      - series: billingd_gate_searches_refused_total{ledger="ill", instance="w"}
-        values: 0+1x20
-      - series: billingd_gate_searches_refused_total{ledger="ok", instance="w"}
-        values: 3+0x20
-      - series: billingd_api_calls_total{ledger="ill", route="charge", result="unavailable"}
-        values: 0+2x20
-      - series: billingd_api_calls_total{ledger="ill", route="events", result="ok"}
-        values: 0+90x20
-      - series: billingd_api_calls_total{ledger="ok", route="charge", result="unavailable"}
-        values: 0+2x20
-      - series: billingd_api_calls_total{ledger="ok", route="charge", result="declined"}
-        values: 0+90x20
-    promql_expr_test:
-      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
-        eval_time: 10m
-        exp_samples:
-          - { labels: '{alertname="BillingdWorkerDown", ledger="ill"}', value: 1 }
-          - { labels: '{alertname="BillingdAccountRefused", ledger="ill"}', value: 1 }
-          - { labels: '{alertname="BillingdApiFailing", ledger="ill"}', value: 1 }
-          - { labels: '{alertname="BillingdSearchRefused", ledger="ill"}', value: 1 }
-
   - name: a task of the package fails, and is overdue once no machine has succeeded for two days
     interval: 1m
     input_series:
@@ -567,21 +618,19 @@ tests:
           - { labels: '{alertname="BillingdTaskFailed", ledger="ill", task="backup"}', value: 1 }
           - { labels: '{alertname="BillingdTaskOverdue", ledger="ill", task="backup"}', value: 1 }
 
-  - name: a missing reconcile counts only once a worker is seen
+  - name: a backup that Prometheus does not see is reported
     interval: 1m
     input_series:
       - series: billingd_task_success_timestamp_seconds{ledger="ok", instance="1", task="backup"}
-        values: 0+0x20
-      - series: up{job="billing-worker", ledger="ok", instance="w"}
-        values: _x10 1+0x10
+        values: _x10 600+0x10
     promql_expr_test:
       - expr: count by (alertname, task) (ALERTS)
         eval_time: 5m
-        exp_samples: []
+        exp_samples:
+          - { labels: '{alertname="BillingdTaskNotReported", task="backup"}', value: 1 }
       - expr: count by (alertname, task) (ALERTS)
         eval_time: 15m
-        exp_samples:
-          - { labels: '{alertname="BillingdTaskNotReported", task="reconcile"}', value: 1 }
+        exp_samples: []
 
   - name: a CronJob has failed if its last run is over and later than its last success
     interval: 1m
@@ -590,15 +639,15 @@ tests:
         values: 50+0x10
       - series: kube_cronjob_status_last_successful_time{namespace="ill", cronjob="billingd-backup"}
         values: 40+0x10
-      - series: kube_cronjob_status_last_schedule_time{namespace="ill", cronjob="billingd-reconcile"}
+      - series: kube_cronjob_status_last_schedule_time{namespace="new", cronjob="billingd-backup"}
         values: 50+0x10
       - series: kube_cronjob_status_last_schedule_time{namespace="ok", cronjob="billingd-backup"}
         values: 50+0x10
       - series: kube_cronjob_status_last_successful_time{namespace="ok", cronjob="billingd-backup"}
         values: 60+0x10
-      - series: kube_cronjob_status_last_schedule_time{namespace="ok", cronjob="billingd-reconcile"}
+      - series: kube_cronjob_status_last_schedule_time{namespace="busy", cronjob="billingd-backup"}
         values: 50+0x10
-      - series: kube_cronjob_status_active{namespace="ok", cronjob="billingd-reconcile"}
+      - series: kube_cronjob_status_active{namespace="busy", cronjob="billingd-backup"}
         values: 1+0x10
       - series: kube_cronjob_status_last_schedule_time{namespace="ok", cronjob="other"}
         values: 50+0x10
@@ -607,4 +656,4 @@ tests:
         eval_time: 8m
         exp_samples:
           - { labels: '{alertname="BillingdTaskFailed", namespace="ill", task="backup"}', value: 1 }
-          - { labels: '{alertname="BillingdTaskFailed", namespace="ill", task="reconcile"}', value: 1 }
+          - { labels: '{alertname="BillingdTaskFailed", namespace="new", task="backup"}', value: 1 }

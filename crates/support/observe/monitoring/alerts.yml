@@ -1,5 +1,6 @@
 # Alert rules for billingd. `critical` should wake an engineer; `warning` can wait for the morning.
-# Test a change with `promtool test rules alerts.test.yml`.
+# Each `runbook_url` leads to the manual that the package installs. docs/reference/alerts.md shows
+# how to point the links at another copy. Test a change with `promtool test rules alerts.test.yml`.
 groups:
   - name: billingd-ledger
     rules:
@@ -17,6 +18,10 @@ groups:
             and on (ledger, instance) ledger_instance:billingd_applied_index:top),
             "reason", "question", "", "")
 
+      # The reasons that explain why due invoices are not charged. Other rule files may add some.
+      - record: ledger_reason:billingd_invoices_held_back:max
+        expr: ledger_reason:billingd_invoices_needing_person:max{reason="charges_paused"}
+
       # A cluster before 0.6 lacks the second counter, so each of its unexpected payments counts.
       - alert: BillingdUnexpectedPayment
         expr: |
@@ -32,6 +37,7 @@ groups:
           description: >-
             A customer may have paid twice. `billingctl invoice list --needs-person` shows the
             next step. If more follow, run `billingctl cluster pause-charges --reason TEXT`.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdunexpectedpayment
 
       - alert: BillingdSelfCheckFailed
         expr: max by (ledger) (billingd_self_check_failures_total) > 0
@@ -41,6 +47,7 @@ groups:
           description: >-
             This is a bug in billingd. Run `billingctl cluster pause-charges --reason TEXT`. The log
             of each node names the invoice, in a line with "self-check".
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdselfcheckfailed
 
       - alert: BillingdInvoicesNeedPerson
         # An invoice that waits for its customer counts after a week.
@@ -54,16 +61,7 @@ groups:
         annotations:
           summary: "Invoices that need a person, for the reason {{ $labels.reason }}: {{ $value }}."
           description: "`billingctl invoice list --needs-person` shows the next step for each."
-
-      - alert: BillingdFindingsWithoutInvoice
-        expr: |
-          max by (ledger) (billingd_findings_without_invoice
-            and on (ledger, instance) ledger_instance:billingd_applied_index:top) > 0
-        for: 15m
-        labels: { severity: warning }
-        annotations:
-          summary: "Differences that belong to no invoice of the ledger: {{ $value }}."
-          description: "`billing-worker reconcile --since 7d` shows the next step for each."
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdinvoicesneedperson
 
       - alert: BillingdInvoicesInDoubt
         expr: |
@@ -76,6 +74,7 @@ groups:
           description: >-
             Check that the program that charges these invoices runs and reaches the provider.
             `billingctl charge list --in-doubt` lists them. Do not charge them by hand.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdinvoicesindoubt
 
       # The next three rules are silent while BillingdInvoicesNeedPerson reports the same cause.
       - alert: BillingdRunStalled
@@ -84,8 +83,7 @@ groups:
             and on (ledger, instance) ledger_instance:billingd_applied_index:top) > 0
           unless on (ledger)
             changes(billingd_invoices{status=~"PAID|FAILED|WAITING"}[15m]) > 0
-          unless on (ledger) ledger_reason:billingd_invoices_needing_person:max{
-            reason=~"no_worker|other_account|charges_paused"} > 0
+          unless on (ledger) ledger_reason:billingd_invoices_held_back:max > 0
         for: 30m
         labels: { severity: warning }
         annotations:
@@ -93,6 +91,7 @@ groups:
           description: >-
             Check that the program that charges these invoices runs, and read its log.
             `billingctl doctor` says whether the cluster refuses charges.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdrunstalled
 
       - alert: BillingdChargesNotAllowed
         expr: |
@@ -108,6 +107,7 @@ groups:
           description: >-
             Record the provider's payments that the ledger lacks, and then allow charges.
             `billingctl cluster allow-charges --help` has the steps.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdchargesnotallowed
 
       - alert: BillingdChargesPaused
         expr: |
@@ -122,6 +122,66 @@ groups:
           description: >-
             `billingctl audit read` shows who paused them and why. Resume them with `billingctl
             cluster resume-provider`, or with `resume-charges` for provider *.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdchargespaused
+
+  - name: billingd-own-charges
+    rules:
+      # An outage of seconds leaves outcomes unknown, so the rule has no `for`, and remembers an
+      # outage for 15 minutes. The counter shows one that has begun and ended between two scrapes.
+      # The last part does so for a counter that has only just appeared, which `increase` misses.
+      - alert: BillingdPermissionsWithheld
+        expr: |
+          max by (ledger, provider) (
+            max_over_time(billingd_provider_withheld[15m]) > 0
+            or increase(billingd_own_refusals_total{reason="withheld"}[15m]) > 0
+            or (billingd_own_refusals_total{reason="withheld"} > 0
+              and count_over_time(billingd_own_refusals_total[15m])
+                < on (ledger, instance) group_left count_over_time(billingd_ready[15m])))
+        labels: { severity: warning }
+        annotations:
+          summary: >-
+            Permissions for provider {{ $labels.provider }} are withheld, or were in the last 15
+            minutes.
+          description: >-
+            Many outcomes in a row were unknown. Read your application's log and the provider's
+            status page. Charges continue by themselves once the provider answers a probe.
+            `billingctl doctor` says whether they have. Charge nobody by hand.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdpermissionswithheld
+
+      # A few failures at the start of a run must last to count. More than 50 among the newest 100
+      # charges count for 15 minutes, because a fast run soon replaces them with its next charges.
+      # Any node counts, because one that has restarted may have forgotten the failures. Only a node
+      # that is cut off does not.
+      - alert: BillingdChargesFailing
+        expr: |
+          max by (ledger, provider) (
+            (billingd_provider_failing == 1
+              or max_over_time(billingd_provider_recent_failures[15m]) > 50)
+            unless on (ledger, instance) max_over_time(billingd_ready[5m]) == 0)
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: Most recent charges through provider {{ $labels.provider }} have failed.
+          description: >-
+            They were declined or not sent, or their outcome is unknown. Read your application's log
+            and the provider's status page. `billingctl cluster pause-charges --reason TEXT` stops
+            new attempts.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdchargesfailing
+
+      # Only a node with --silence-max has the second metric.
+      - alert: BillingdApplicationSilent
+        expr: |
+          max by (ledger) (billingd_application_silent_seconds
+            and on (ledger, instance) ledger_instance:billingd_applied_index:top)
+          >= min by (ledger) (billingd_application_silence_max_seconds)
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: No application has asked to charge for {{ $value | humanizeDuration }}.
+          description: >-
+            Check that your charge job runs, and read its log. billingd cannot list the invoices
+            that it has never seen.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdapplicationsilent
 
   - name: billingd-nodes
     rules:
@@ -135,6 +195,7 @@ groups:
             Start the missing nodes with their data folders, and check the network between them.
             /readyz of each node gives its reason. Do not bootstrap a new cluster. Restore from
             a standby only if those machines are gone for good.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdunavailable
 
       - alert: BillingdNoVoterToSpare
         expr: |
@@ -148,6 +209,7 @@ groups:
           description: >-
             Restart no healthy node. `billingctl cluster members` shows the missing voter: start it,
             or replace it.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdnovotertospare
 
       - alert: BillingdNodeDown
         expr: up{job="billingd"} == 0
@@ -158,6 +220,7 @@ groups:
           description: >-
             Read the node's last log line. If the node runs, check the token and the certificates of
             Prometheus.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdnodedown
 
       - alert: BillingdNodeNotReady
         expr: billingd_ready == 0 and on (ledger) billingd_ready == 1
@@ -167,6 +230,7 @@ groups:
           summary: "{{ $labels.instance }} is not ready, while other nodes are."
           description: >-
             Its /readyz gives the reason. Check its network to the other nodes, and its disk.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdnodenotready
 
       - alert: BillingdMemberLags
         expr: max by (ledger, member) (billingd_member_lag_entries) > 10000
@@ -175,6 +239,7 @@ groups:
         annotations:
           summary: Node {{ $labels.member }} lacks {{ $value }} log entries.
           description: Check its disk and its network with `billingctl doctor`.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdmemberlags
 
       - alert: BillingdStandbyLags
         expr: max by (ledger, member) (billingd_standby_lag_seconds) > 60
@@ -185,6 +250,7 @@ groups:
           description: >-
             A restore from it would lose that time. Check that it runs, its disk and its network.
             It catches up by itself, and charges do not wait for it.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdstandbylags
 
       - alert: BillingdFrequentElections
         expr: max by (ledger) (increase(billingd_leader_changes_total[15m])) > 4
@@ -195,6 +261,7 @@ groups:
           description: >-
             Look for slow syncs, lost packets and a lack of CPU. On a slow network, raise
             --election-timeout-max.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdfrequentelections
 
       - alert: BillingdSlowDisk
         expr: histogram_quantile(0.99, rate(billingd_fsync_duration_seconds_bucket[5m])) > 0.1
@@ -207,6 +274,7 @@ groups:
           description: >-
             Every commit waits for the disks of a majority. Stop other users of this disk, or move
             the data folder to a faster one.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdslowdisk
 
       - alert: BillingdDiskHangs
         expr: billingd_fsync_running_seconds > 30
@@ -215,6 +283,7 @@ groups:
           summary: A write on {{ $labels.instance }} has not returned for {{ $value | humanizeDuration }}.
           description: >-
             This node confirms no change. Restart no other node, and repair or replace its disk.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingddiskhangs
 
       - alert: BillingdDiskFull
         expr: billingd_disk_full == 1
@@ -225,6 +294,7 @@ groups:
           description: >-
             Free space or enlarge the disk. Delete no file in the data folder. The node continues by
             itself.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingddiskfull
 
       - alert: BillingdDiskFilling
         expr: |
@@ -236,6 +306,7 @@ groups:
           summary: The disk of {{ $labels.instance }} is almost full, or too small for a snapshot.
           description: >-
             Free space or enlarge the disk. `billingctl doctor` says when it will be full.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingddiskfilling
 
       - alert: BillingdDamageFound
         # The second part notices damage that a node has found before its first scrape.
@@ -248,6 +319,7 @@ groups:
           description: >-
             `billingctl doctor` says whether the node has repaired it. Check that disk, and replace
             the node if it happens again.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingddamagefound
 
       - alert: BillingdLogDamaged
         expr: billingd_log_damaged == 1
@@ -256,6 +328,7 @@ groups:
           summary: "{{ $labels.instance }} has a damaged log, and may not start again."
           description: >-
             Do not restart it. Make a backup, then replace the node while it runs.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdlogdamaged
 
       - alert: BillingdArchiveDamaged
         expr: billingd_archive_damaged == 1
@@ -265,6 +338,7 @@ groups:
           summary: "{{ $labels.instance }} has not repaired its archive within an hour."
           description: >-
             Its lists and backups fail. `billingctl doctor` says what the repair waits for.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdarchivedamaged
 
       - alert: BillingdMemoryHigh
         expr: process_resident_memory_bytes / billingd_memory_limit_bytes > 0.9
@@ -276,6 +350,7 @@ groups:
           description: >-
             At the limit, a leader refuses new invoices. Charge the open invoices first, or add
             memory and raise --memory-max.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdmemoryhigh
 
       - alert: BillingdClockOff
         expr: billingd_clock_correction_seconds != 0
@@ -284,6 +359,7 @@ groups:
         annotations:
           summary: The clock of {{ $labels.instance }} differs from the majority's.
           description: Check NTP on that machine. No invoice is charged twice meanwhile.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdclockoff
 
       - alert: BillingdCertificateExpires
         expr: billingd_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -296,6 +372,7 @@ groups:
           description: >-
             Issue a new certificate, and replace the files. The process reloads them without a
             restart.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdcertificateexpires
 
       - alert: BillingdAccessDiffers
         expr: count by (ledger) (count by (ledger, authorities, tokens) (billingd_access_info)) > 1
@@ -305,6 +382,7 @@ groups:
           summary: The nodes accept different tokens or CAs, so a revoked one may still work.
           description: >-
             `billingctl doctor` names them. Copy the right token file and ca.crt to every node.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdaccessdiffers
 
       - alert: BillingdClusterReplaced
         expr: max by (ledger) (billingd_cluster_replaced) == 1
@@ -315,6 +393,7 @@ groups:
             Disable its nodes and each program that charges through them, and give it no new key.
             Point applications and webhooks at the restored cluster. `billingctl doctor` at an old
             node names its address.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdclusterreplaced
 
       - alert: BillingdClustersMixed
         expr: >-
@@ -327,134 +406,18 @@ groups:
           description: >-
             One cluster can hide the alerts of the other. Give each its own value in the scrape
             configuration.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdclustersmixed
 
-  - name: billingd-workers
-    rules:
-      - alert: BillingdWorkerDown
-        expr: up{job="billing-worker"} == 0
-        for: 2m
-        labels: { severity: critical }
-        annotations:
-          summary: Prometheus cannot scrape the worker {{ $labels.instance }}.
-          description: Its charges, webhooks and HTTP API may have ended. Read its last log line.
-
-      - alert: BillingdAccountRefused
-        expr: increase(billingd_worker_account_errors_total[15m]) > 0
-        labels: { severity: critical }
-        annotations:
-          summary: The provider refuses the key or the account of {{ $labels.instance }}.
-          description: >-
-            The worker's log has the error. It goes on by itself once the account works, or its
-            key file has a valid key.
-
-      - alert: BillingdSecretFileRefused
-        expr: billingd_worker_secret_file_refused == 1
-        for: 5m
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ $labels.instance }} keeps its previous {{ $labels.secret }}."
-          description: >-
-            The worker's log says why it does not use the file. Correct the file before the previous
-            secret expires, and before the worker restarts: a start does not compare the accounts.
-
-      - alert: BillingdApiFailing
-        expr: |
-          sum by (ledger, route) (rate(billingd_api_calls_total{result=~"unavailable|abandoned"}[5m]))
-          / sum by (ledger, route) (rate(billingd_api_calls_total[5m])) > 0.1
-        for: 5m
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ $value | humanizePercentage }} of the {{ $labels.route }} calls get 503 or no answer."
-          description: >-
-            billingd_api_calls_waiting shows whether they wait for the provider or the ledger.
-            `billingctl doctor` shows a pause.
-
-      - alert: BillingdSearchRefused
-        expr: increase(billingd_gate_searches_refused_total[1h]) > 0
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} cannot search for the payments of guests."
-          description: >-
-            Stripe refuses its search, so it lists the account's newest 10,000 payments instead.
-            Its log says why. If no guest pays your invoices, pass --skip-search.
-
-      - alert: BillingdWorkerNotReady
-        expr: billingd_worker_ready == 0
-        for: 5m
-        labels: { severity: warning }
-        annotations:
-          summary: The worker {{ $labels.instance }} charges nothing.
-          description: >-
-            Its /readyz says whether it waits for the provider, the cluster or the database. Its log
-            has the error.
-
-      - alert: BillingdSourceDown
-        expr: billingd_worker_source_up == 0
-        for: 10m
-        labels: { severity: critical }
-        annotations:
-          summary: The worker {{ $labels.instance }} cannot read or write its database.
-          description: >-
-            New invoices do not reach the ledger, and this worker charges nothing. Its log has the
-            error; `billingctl source check` tests billing.toml.
-
-      - alert: BillingdSourceRowsHeld
-        expr: billingd_worker_source_problems > 0
-        for: 30m
-        labels: { severity: warning }
-        annotations:
-          summary: Rows of the database need an operator.
-          description: >-
-            The log of {{ $labels.instance }} names each row once, with the reason. `billing-worker
-            reconcile --since 30d --source FILE` lists the differences.
-
-      - alert: BillingdProviderFailing
-        # `rejected` is no failure: one deleted customer or removed card can cause every request of
-        # a quiet hour. A refusal of the whole account raises BillingdAccountRefused.
-        expr: |
-          sum by (ledger) (rate(billingd_gate_requests_total{
-            answer=~"unclear|no_response|not_connected|key_refused"}[5m]))
-          / sum by (ledger) (rate(billingd_gate_requests_total[5m])) > 0.1
-        for: 10m
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ $value | humanizePercentage }} of the requests to the provider fail."
-          description: >-
-            Read a worker's log and the provider's status page. `billingctl cluster pause-charges
-            --reason TEXT` stops new attempts.
-
-      - alert: BillingdProviderLimitsRate
-        expr: |
-          sum by (ledger) (rate(billingd_gate_requests_total{answer="rate_limited"}[5m]))
-          / sum by (ledger) (rate(billingd_gate_requests_total[5m])) > 0.05
-        for: 15m
-        labels: { severity: warning }
-        annotations:
-          summary: The provider answers {{ $value | humanizePercentage }} of the requests with 429.
-          description: Lower --rate, so that all workers together stay below the account's limit.
-
-      - alert: BillingdWebhooksRefused
-        expr: |
-          sum by (ledger) (rate(billingd_gate_webhooks_total{result!~"recorded|ignored"}[15m]))
-          / sum by (ledger) (rate(billingd_gate_webhooks_total[15m])) > 0.5
-        for: 30m
-        labels: { severity: warning }
-        annotations:
-          summary: The workers refuse most webhook events.
-          description: >-
-            Search a worker's log for `webhook refused`. After bad signatures, check the signing
-            secret and the worker's clock.
-
-  # The daily backup and the daily reconcile. The package reports them through the node exporter.
-  # On Kubernetes, the first two rules derive the same metrics from kube-state-metrics.
+  # The daily tasks. The package reports them through the node exporter. On Kubernetes, the first
+  # two rules derive the same metrics from kube-state-metrics.
   - name: billingd-tasks
     rules:
       - record: billingd_task_success_timestamp_seconds
         expr: |
           label_replace(
             max by (namespace, cronjob) (
-              kube_cronjob_status_last_successful_time{cronjob=~"billingd-(backup|reconcile)"}
-              or 0 * kube_cronjob_status_last_schedule_time{cronjob=~"billingd-(backup|reconcile)"}),
+              kube_cronjob_status_last_successful_time{cronjob="billingd-backup"}
+              or 0 * kube_cronjob_status_last_schedule_time{cronjob="billingd-backup"}),
             "task", "$1", "cronjob", "billingd-(.*)")
 
       - record: billingd_task_failed
@@ -469,10 +432,8 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The last {{ $labels.task }} failed.
-          description: >-
-            Read the log of the unit or the CronJob billingd-{{ $labels.task }}.
-            {{ if eq $labels.task "reconcile" }}It also fails when it finds a difference between the
-            ledger and the provider.{{ end }}
+          description: Read the log of the unit or the CronJob billingd-{{ $labels.task }}.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdtaskfailed
 
       - alert: BillingdTaskOverdue
         expr: |
@@ -485,13 +446,10 @@ groups:
           description: >-
             Check that the timer or the CronJob billingd-{{ $labels.task }} is active, and read the
             log of its last run.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdtaskoverdue
 
-      # Only a cluster with workers has a reconcile.
       - alert: BillingdTaskNotReported
-        expr: |
-          absent(billingd_task_success_timestamp_seconds{task="backup"})
-          or (absent(billingd_task_success_timestamp_seconds{task="reconcile"})
-            and on () (billingd_worker_ready or up{job="billing-worker"}))
+        expr: absent(billingd_task_success_timestamp_seconds{task="backup"})
         for: 2d
         labels: { severity: warning }
         annotations:
@@ -499,3 +457,4 @@ groups:
           description: >-
             Enable billingd-{{ $labels.task }}.timer, and scrape the node exporter of its machine.
             On Kubernetes, scrape kube-state-metrics.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdtasknotreported

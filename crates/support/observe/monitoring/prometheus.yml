@@ -6,6 +6,8 @@ global:
 
 rule_files:
   - alerts.yml
+  # If you run the Stripe worker:
+  # - worker-alerts.yml
 
 scrape_configs:
   - job_name: billingd

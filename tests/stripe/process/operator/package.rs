@@ -72,6 +72,8 @@ async fn the_archive_charges_from_any_folder_and_has_its_notices() -> Result<()>
         "docs/reference/http.md",
         "docs/reference/reconcile.md",
         "docs/reference/worker.md",
+        "crates/support/observe/monitoring/alerts.yml",
+        "crates/support/observe/monitoring/worker-alerts.yml",
         "proto/billing/v1/lease.proto",
         "proto/python/pyproject.toml",
         "proto/python/billingd/py.typed",
@@ -153,5 +155,9 @@ async fn the_package_charges_and_has_valid_settings_and_hardened_units() -> Resu
         .expect(0, &["NAME-live", "charge-one"])?;
     shell("zcat usr/share/doc/billingd/THIRD-PARTY-LICENSES.gz")?.expect(0, &["\nopenraft-"])?;
     shell("cat usr/share/doc/billingd/proto/billing/v1/lease.proto")?.expect(0, &["go_package"])?;
+    shell("cat usr/share/billingd/worker-alerts.yml")?.expect(0, &["BillingdWorkerDown"])?;
+    // Each alert's link leads to a file of the package.
+    let pages = r"grep -ho 'file:///[^#]*' usr/share/billingd/*alerts.yml | cut -c9- | sort -u";
+    shell(&format!("cat $({pages})"))?.expect(0, &["# Alerts", "# The worker's alerts"])?;
     check_prefix(folder.path(), &root.join("usr")).await
 }

@@ -37,6 +37,7 @@ async fn prometheus_follows_the_charge_run_of_a_worker() -> Result<()> {
         [0, 1, 2, 3].map(|nth| format!("127.0.0.1:{}", ports[nth]));
     let (_shop, _source_worker, job) = source_worker(&source).await?;
     let config = shipped("prometheus.yml")?
+        .replace("# - worker-alerts.yml", "- worker-alerts.yml")
         .replace("targets: []", &format!("targets: ['{worker}']"))
         .replace(r#", "127.0.0.1:8102", "127.0.0.1:8103""#, "")
         .replace("127.0.0.1:8101", &cluster.http_address(1))

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::common::TestBed;
 
-/// The critical alerts of `alerts.yml` read these series.
+/// The critical alerts of `worker-alerts.yml` read these series.
 #[tokio::test]
 #[ignore = "long"]
 async fn the_refusal_of_a_payer_counts_as_no_failure_of_provider_account_or_api() -> Result<()> {
