@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use billing_env::MonoTime;
+use billing_explain::charging::Charging;
 use billing_explain::collection::{findings_without_invoice, needs};
 use billing_proto::v1::{self, CollectionGroup};
 use tokio::sync::Mutex;
@@ -16,6 +17,9 @@ use crate::visit::Visit;
 const REUSE_FACTOR: u32 = 20;
 /// With this, a report that has taken under 50 ms never serves after a change of the ledger.
 const ALWAYS_FRESH: Duration = Duration::from_secs(1);
+/// A report of an unchanged ledger serves this long, because outages and failures expire by the
+/// clock.
+const UNCHANGED_SERVES: Duration = Duration::from_secs(60);
 
 /// The newest report. A viewer holds the lock while the node makes the next.
 #[derive(Default)]
@@ -23,6 +27,7 @@ pub struct LastReport(Mutex<Option<Kept>>);
 
 struct Kept {
     report: v1::GetCollectionReportResponse,
+    made: MonoTime,
     serves_until: MonoTime,
 }
 
@@ -32,13 +37,17 @@ pub struct Needs {
     pub groups: Vec<CollectionGroup>,
     /// A line for each finding of a reconciliation that no invoice shows.
     pub findings: Vec<String>,
+    /// Whether own charges work as a whole.
+    pub charging: Charging,
 }
 
-impl From<&v1::GetCollectionReportResponse> for Needs {
-    fn from(report: &v1::GetCollectionReportResponse) -> Needs {
+impl Needs {
+    fn new(report: &v1::GetCollectionReportResponse, age: Duration) -> Needs {
+        let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
         Needs {
             groups: needs(report).cloned().collect(),
             findings: findings_without_invoice(report),
+            charging: Charging::new(report, age_ms),
         }
     }
 }
@@ -54,20 +63,22 @@ pub async fn read(visit: &Visit<'_>) -> Result<Needs, Status> {
     let began = clock.monotonic();
     // The cases change only with a log entry, even as time passes.
     let serves = |kept: &&Kept| {
-        kept.report.applied_index >= visit.node.applied_index || began < kept.serves_until
+        let is_unchanged = kept.report.applied_index >= visit.node.applied_index;
+        (is_unchanged && began.since(kept.made) < UNCHANGED_SERVES) || began < kept.serves_until
     };
     if let Some(kept) = last.as_ref().filter(serves) {
-        return Ok(Needs::from(&kept.report));
+        return Ok(Needs::new(&kept.report, began.since(kept.made)));
     }
     let mut request = v1::GetCollectionReportRequest::default();
     request.stale_ok = true;
     let response = visit.api.collections().get_collection_report(request).await;
     let report = response?.into_inner();
-    let needs = Needs::from(&report);
+    let needs = Needs::new(&report, Duration::ZERO);
     let now = clock.monotonic();
     let serves_until = now + (now.since(began) * REUSE_FACTOR).saturating_sub(ALWAYS_FRESH);
     *last = Some(Kept {
         report,
+        made: now,
         serves_until,
     });
     Ok(needs)

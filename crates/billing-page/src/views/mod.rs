@@ -8,6 +8,7 @@ mod banners;
 mod books;
 mod buttons;
 mod changes;
+mod charging;
 pub mod cluster;
 mod customer;
 mod inputs;

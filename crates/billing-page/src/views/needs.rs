@@ -13,6 +13,7 @@ use billing_proto::v1::{CollectionGroup, PersonReason};
 use maud::{Markup, html};
 use tonic::Status;
 
+use super::charging::has_trouble;
 use super::parts::empty;
 use crate::needs::Needs;
 use crate::selection::ANY_REASON;
@@ -66,7 +67,9 @@ pub async fn card(visit: &Visit<'_>, read: &Result<Needs, Status>) -> Result<Mar
                     &status_sentence(status)))
             },
             Ok(needs) if needs.groups.is_empty() => {
-                @if needs.findings.is_empty() { p #no-work .card { "Nothing needs a person." } }
+                @if needs.findings.is_empty() && !has_trouble(&needs.charging) {
+                    p #no-work .card { "Nothing needs a person." }
+                }
             },
             Ok(Needs { groups, .. }) => section #needs .card {
                 div.heading {

@@ -2,6 +2,7 @@
 //! by age, and the progress of the charge run. Its lists are short, so that it fits two screens.
 
 use axum::response::Response;
+use billing_explain::charging::Charging;
 use billing_explain::text::grouped;
 use billing_proto::v1::InvoiceStatus;
 use billing_types::limits::ALL_PROVIDERS;
@@ -9,7 +10,7 @@ use maud::{Markup, html};
 use tonic::{Code, Status};
 
 use super::parts::status_url;
-use super::{buttons::button, layout, money, needs, run, table::short_table, trends};
+use super::{buttons::button, charging, layout, money, needs, run, table::short_table, trends};
 use crate::actions::Action;
 use crate::selection::Selection;
 use crate::words::{status_key, status_name};
@@ -24,22 +25,25 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     let doubt =
         "billingd or your application asks the provider again. Do not charge these by hand.";
     let doubts = status_card(visit, InvoiceStatus::InDoubt, doubt).await?;
-    let needs = match crate::needs::read(visit).await {
+    let read = crate::needs::read(visit).await;
+    let needs = match &read {
         Err(status) if status.code() == Code::Unimplemented => before_upgrade(visit).await?,
-        read => needs::card(visit, &read).await?,
+        read => needs::card(visit, read).await?,
     };
+    let own_charges = read.map_or_else(|_| Charging::default(), |needs| needs.charging);
     let paused = visit
         .node
         .paused_providers
         .iter()
         .any(|name| name == ALL_PROVIDERS);
-    let run = run::card(visit, paused).await?;
+    let run = run::card(visit, paused, &own_charges).await?;
     let content = html! {
         div.heading {
             h1 { "Overview" }
             @if !paused { (button(visit, Action::Pause, "")) }
         }
         div.overview {
+            (charging::card(visit, &own_charges))
             (money::sums(visit, &report))
             (needs)
             (doubts)

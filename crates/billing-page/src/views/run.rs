@@ -1,22 +1,29 @@
 //! The overview's card about the charge run: how far it is, and its pace while it moves.
 
+use billing_explain::charging::{self, Trouble};
 use billing_explain::text::{grouped, span};
 use billing_proto::v1::InvoiceStatus;
 use billing_types::InvoiceStatus::{Charging, Processing};
 use maud::{Markup, html};
 use tonic::Status;
 
+use super::charging::last_call;
 use crate::progress::{CHART_BARS, PROCESSED, Progress, Sample};
 use crate::visit::Visit;
 use crate::words::{status_key, status_name};
 
 /// Renders the card. `paused`: an operator has paused all charges.
-pub async fn card(visit: &Visit<'_>, paused: bool) -> Result<Markup, Status> {
+pub async fn card(
+    visit: &Visit<'_>,
+    paused: bool,
+    own_charges: &charging::Charging,
+) -> Result<Markup, Status> {
     let site = visit.site;
     let workload = site.workload().await?;
     let now = Sample::new(&workload, &*site.env.clock);
     let run = site.history.lock().progress(now);
     let is_charging = workload.count(Processing) + workload.count(Charging) > 0;
+    let obstacle = obstacle(own_charges);
     Ok(html! {
         section #run .card {
             div {
@@ -28,23 +35,39 @@ pub async fn card(visit: &Visit<'_>, paused: bool) -> Result<Markup, Status> {
                         @else { ", when this node started" }
                     }
                 }
-                (progress(&run))
+                (progress(&run, obstacle.is_some()))
                 p.note {
-                    (outlook(visit, &run, paused, is_charging))
+                    @match obstacle {
+                        Some(obstacle) => (obstacle),
+                        None => (outlook(visit, &run, paused, is_charging)),
+                    }
                     @match workload.not_due {
                         0 => {}
                         1 => " 1 invoice is not due yet.",
                         count => { " " (grouped(count)) " invoices are not due yet." }
                     }
                 }
+                (last_call(visit, own_charges))
             }
             @if let Some(per_minute @ 1..) = run.per_minute { (pace(&run, per_minute)) }
         }
     })
 }
 
+/// Says why the run collects little, however many invoices it has processed.
+fn obstacle(own_charges: &charging::Charging) -> Option<&'static str> {
+    if own_charges.has(Trouble::Withheld) {
+        Some("The run waits for a provider.")
+    } else if own_charges.has(Trouble::Failing) {
+        Some("Most charges fail.")
+    } else {
+        None
+    }
+}
+
+/// A run with an obstacle shows how many invoices are paid, because "100%" would read as a success.
 /// The legend links to no list: a list has all invoices of a status, and not only those of the run.
-fn progress(run: &Progress) -> Markup {
+fn progress(run: &Progress, has_obstacle: bool) -> Markup {
     let parts: Vec<_> = PROCESSED
         .into_iter()
         .zip(run.processed)
@@ -54,12 +77,20 @@ fn progress(run: &Progress) -> Markup {
     let sum = |parts: &[(InvoiceStatus, u64)]| parts.iter().map(|(_, count)| count).sum::<u64>();
     let done = sum(&parts);
     let total = done + run.open;
+    let paid = parts
+        .iter()
+        .find(|(status, _)| *status == InvoiceStatus::Paid)
+        .map_or(0, |(_, count)| *count);
     let share = |count: u64| format!("{:.2}%", count as f64 * 100.0 / total as f64);
     html! {
         @if let Some(percent) = (done * 100).checked_div(total) {
             p.figure {
-                strong { (percent) "%" } " "
-                (grouped(done)) " of " (grouped(total)) " invoices processed"
+                @if has_obstacle {
+                    strong { (grouped(paid)) } " of " (grouped(total)) " invoices paid"
+                } @else {
+                    strong { (percent) "%" } " "
+                    (grouped(done)) " of " (grouped(total)) " invoices processed"
+                }
             }
             svg.bar aria-hidden="true" {
                 @for (n, &(status, count)) in parts.iter().enumerate() {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use billing_env::{Env, within};
-use billing_explain::collection;
+use billing_explain::{charging::Charging, collection};
 use billing_proto::v1::{self, InvoiceStatus};
 use billing_types::Money;
 use futures::{
@@ -241,6 +241,7 @@ async fn needs(cluster: &Cluster, stale_ok: bool) -> NeedsRead {
             groups,
             examples,
             findings,
+            charging: Charging::new(&report, 0),
         }))
     };
     read.await.map_err(Problem::what)

@@ -245,7 +245,7 @@ fn charges(status: &v1::GetStatusResponse) -> Check {
     if !status.charges_allowed {
         found.warn(
             "charges are not allowed since a bootstrap or restore",
-            "record the payments since the backup, and what was recorded by hand; the steps: billingctl cluster allow-charges --help",
+            "record the payments that the ledger lacks, if any; then, or if this cluster serves only leases: billingctl cluster allow-charges --help",
         );
     }
     for provider in &status.paused_providers {
@@ -276,7 +276,7 @@ fn leases(status: &v1::GetStatusResponse) -> Check {
                 "no lease is granted for another {}, after a bootstrap or restore",
                 span(ms)
             ),
-            "wait: the leases of the earlier cluster must expire first",
+            "wait: if an earlier cluster has granted leases, they must expire first",
         ),
     }
 }

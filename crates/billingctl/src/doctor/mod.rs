@@ -3,6 +3,7 @@
 pub mod access;
 mod balances;
 mod certificates;
+mod charging;
 mod check;
 mod damage;
 pub mod go_live;
@@ -25,9 +26,9 @@ pub use needs::{Needs, NeedsRead};
 pub use nodes::NO_MAJORITY;
 pub use reviews::Reviews;
 
-/// Runs the checks of the nodes, of the ledger, and of the invoices that need a person. At least
-/// one node must have answered the survey. `looked_up` counts the IN_DOUBT invoices that wait for
-/// their application's look-up.
+/// Runs the checks of the nodes, of the ledger, of own charges, and of the invoices that need a
+/// person. At least one node must have answered the survey. `looked_up` counts the IN_DOUBT
+/// invoices that wait for their application's look-up.
 pub fn examine(
     survey: &Survey,
     damage: &[(u64, GetDamageResponse)],
@@ -38,6 +39,9 @@ pub fn examine(
     let mut checks = nodes::checks(survey, damage);
     checks.extend(ledger::checks(survey, reviews, looked_up));
     checks.extend(reviews::changed_sums(reviews));
+    if let Ok(Some(needs)) = needs {
+        checks.extend(charging::checks(&needs.charging));
+    }
     if let Some(best) = survey.best() {
         checks.extend(needs::checks(&best.status, needs));
     }

@@ -2,6 +2,7 @@
 //! checks never fail: a payer's problem is no failure of the cluster.
 
 use billing_explain::audience::Audience;
+use billing_explain::charging::Charging;
 use billing_explain::collection::{
     due_text, invoice_step, reason_key, reason_sentence, reason_step,
 };
@@ -26,6 +27,8 @@ pub struct Needs {
     pub examples: Vec<InvoiceFacts>,
     /// A line for each finding of a reconciliation that no invoice shows.
     pub findings: Vec<String>,
+    /// Whether own charges work as a whole.
+    pub charging: Charging,
 }
 
 /// The needs, or in one line why they could not be read. None: the cluster is before release 5.

@@ -1,0 +1,40 @@
+//! Checks whether the applications' own charges work as a whole. These checks only warn, because
+//! the cluster itself works.
+
+use billing_explain::audience::Audience;
+use billing_explain::charging::{Charging, Trouble};
+
+use super::{Check, check::Findings};
+use crate::text::{moment, span, time};
+
+/// Returns the checks `withheld`, `failing` and `calls`, or none if no application charges.
+pub fn checks(charging: &Charging) -> Vec<Check> {
+    if !charging.is_used() {
+        return Vec::new();
+    }
+    Trouble::ALL.map(|trouble| check(charging, trouble)).into()
+}
+
+fn check(charging: &Charging, trouble: Trouble) -> Check {
+    let mut found = Findings::default();
+    for finding in charging.findings(trouble, |at| moment(&time(at))) {
+        found.warn(finding, trouble.step(Audience::Operator));
+    }
+    let ok = match trouble {
+        Trouble::Withheld => "no permission is withheld for an outage".to_owned(),
+        Trouble::Failing => "no provider has mostly failures among its recent charges".to_owned(),
+        Trouble::Silent => calls(charging),
+    };
+    found.check(trouble.key(), ok)
+}
+
+/// A cluster without `--silence-max` is healthy, so the hint to set it is no warning.
+fn calls(charging: &Charging) -> String {
+    let last_call = charging.last_call(|at| moment(&time(at)));
+    match charging.silence_max_ms() {
+        Some(ms) => format!("{last_call}; --silence-max is {}", span(ms)),
+        None => format!(
+            "{last_call}; --silence-max is not set, so no alert tells you if the calls stop"
+        ),
+    }
+}
