@@ -341,6 +341,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         // answers to some waiters may have been skipped.
         self.replica.clock.discard();
         self.replica.waiters.skipped();
+        self.replica.providers.lock().forget_outcomes();
         self.replica
             .publish_applied(meta.last_log_id.map(|last| last.index));
         Ok(())

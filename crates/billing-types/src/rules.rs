@@ -152,6 +152,8 @@ mod switch {
         UnrecordedNewsIsListed,
         /// A failure that forbids further attempts does so also if only a look-up or news has it.
         NeverIsKept,
+        /// During a provider's outage, the leader lets only probes open an attempt.
+        OutageWithholdsAttempts,
         /// Only a caller that sends the same text continues an attempt or looks it up.
         SameSettingContinues,
         /// With honoured keys, the next permission after "not sent" has the same key.

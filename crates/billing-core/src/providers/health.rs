@@ -47,6 +47,14 @@ impl Outcome {
         }
     }
 
+    /// Whether the provider has answered the request.
+    pub(super) fn is_answer(self) -> bool {
+        match self {
+            Self::Charged | Self::Pending | Self::Declined => true,
+            Self::NotSent | Self::Unknown => false,
+        }
+    }
+
     /// Returns its name in metrics.
     #[must_use]
     pub fn as_str(self) -> &'static str {
@@ -122,7 +130,7 @@ impl Health {
 }
 
 impl Provider {
-    /// Begins or ends an outage. `has_name`: the callers have asked for that protection.
+    /// Begins or ends an outage. Only a provider that `has_name` can have one.
     pub fn follow_outcome(&mut self, outcome: Outcome, has_name: bool, wall: WallTime) {
         match outcome {
             Outcome::Charged | Outcome::Pending | Outcome::Declined => {
@@ -137,6 +145,13 @@ impl Provider {
                 }
             }
         }
+    }
+
+    /// Keeps only the counters.
+    pub fn forget_outcomes(&mut self) {
+        self.outage = None;
+        self.unknown_in_a_row = 0;
+        self.recent.clear();
     }
 
     /// Most retries of a declined or a missing card fail again, so those failures say nothing.

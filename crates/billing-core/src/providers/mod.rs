@@ -18,6 +18,7 @@ use crate::limits::{ALL_PROVIDERS, DAY_MS};
 use crate::own_charge::OwnPermission;
 use crate::rejection::Rejection;
 use crate::reply::Reply;
+use crate::rule;
 
 /// Above this number of names, the further ones count as one provider.
 pub const PROVIDERS_MAX: usize = 64;
@@ -37,6 +38,8 @@ struct Unreported {
     token: FencingToken,
     provider: Name,
     is_probe: bool,
+    /// The provider's outage had begun before this permission.
+    is_during_outage: bool,
 }
 
 /// The log entry that a node has just applied.
@@ -71,6 +74,9 @@ impl Providers {
         named: &BeginAtProvider,
         now: ClusterTime,
     ) -> Admission {
+        if !rule!(OutageWithholdsAttempts) {
+            return Admission::Open;
+        }
         let name = self.counted_as(Some(&named.provider));
         match self
             .providers
@@ -106,6 +112,15 @@ impl Providers {
                 self.observe_finish(finish, entry);
             }
             _ => {}
+        }
+    }
+
+    /// Forgets all but the counters. A node calls this when a snapshot skips log entries, because
+    /// those may have ended an outage.
+    pub fn forget_outcomes(&mut self) {
+        self.unreported.clear();
+        for provider in self.providers.values_mut() {
+            provider.forget_outcomes();
         }
     }
 
@@ -168,9 +183,12 @@ impl Providers {
         entry: AppliedEntry,
     ) {
         let invoice = &permission.key.invoice;
-        let known = self.unreported.get(invoice);
-        if known.is_some_and(|known| known.token == permission.token) {
-            // The caller has repeated its Begin.
+        if let Some(known) = self.unreported.get_mut(invoice)
+            && known.token == permission.token
+        {
+            // The caller has repeated its Begin. The leader may have made only the repeat a probe.
+            known.is_probe |= is_probe;
+            known.is_during_outage |= is_probe;
             return;
         }
         let provider = self.providers.entry(name.clone()).or_default();
@@ -181,7 +199,7 @@ impl Providers {
             outage.begin_probe(entry.now);
         }
         if self.unreported.len() >= PERMISSIONS_MAX {
-            // No two leases have the same token.
+            // Tokens grow and are unique, so at most half of the permissions have a higher one.
             let oldest = permission
                 .token
                 .0
@@ -193,6 +211,7 @@ impl Providers {
             token: permission.token,
             provider: name,
             is_probe,
+            is_during_outage: provider.outage.is_some(),
         };
         self.unreported.insert(invoice.clone(), unreported);
     }
@@ -218,6 +237,18 @@ impl Providers {
             *provider.counts.outcomes.entry(outcome).or_default() += 1;
         }
         provider.add_recent(outcome, finish.key.number.get() > 1, entry.wall);
+        // A provider that shuts down finishes its running requests, and takes no new ones. If those
+        // answers ended the outage, each would cost ten further invoices.
+        if let Some(outage) = &mut provider.outage
+            && outcome.is_answer()
+            && !reported.is_during_outage
+        {
+            // A report without a token may come from a search at the provider.
+            if finish.token != FencingToken::NONE {
+                outage.hasten_probe(entry.now);
+            }
+            return;
+        }
         provider.follow_outcome(outcome, reported.provider.is_some(), entry.wall);
         match &mut provider.outage {
             Some(outage) if reported.is_probe && outcome == Outcome::NotSent => {

@@ -23,7 +23,7 @@ pub enum Candidate {
 #[derive(Debug)]
 pub(super) struct Outage {
     pub since: WallTime,
-    /// When a caller has last got no permission for it.
+    /// When the outage has last cost a caller its permission.
     pub withheld_at: Option<WallTime>,
     failed_probes: u32,
     next_probe_at: ClusterTime,
@@ -73,13 +73,18 @@ impl Outage {
                 wait_ms: PROBE_WAIT_MS_MIN,
             };
         }
-        self.is_fresh_waiting = false;
-        self.kept_since = None;
-        self.begin_probe(now);
+        self.await_probe(now);
         Admission::Probe
     }
 
+    /// The ledger has permitted the probe.
     pub fn begin_probe(&mut self, now: ClusterTime) {
+        self.is_fresh_waiting = false;
+        self.kept_since = None;
+        self.await_probe(now);
+    }
+
+    fn await_probe(&mut self, now: ClusterTime) {
         self.is_probing = true;
         self.next_probe_at = now.plus(REPORT_AWAITED_MS.max(self.wait_ms()));
     }
@@ -87,6 +92,13 @@ impl Outage {
     /// The ledger has refused the Begin for another cause, so the next caller may probe.
     pub fn drop_probe(&mut self, now: ClusterTime) {
         self.end_probe(now);
+    }
+
+    /// Makes the next probe due at once, unless one is running.
+    pub fn hasten_probe(&mut self, now: ClusterTime) {
+        if !self.is_probing {
+            self.next_probe_at = now;
+        }
     }
 
     /// The probe has sent nothing. That says nothing about the provider, and has cost no invoice.

@@ -142,6 +142,12 @@ impl Leader {
         }
     }
 
+    fn request_with_keys(&mut self, invoice: &str) -> BeginAtProvider {
+        let mut request = self.request(invoice, "psp");
+        request.attempt.begin.times.keys_honoured = ValidForMs::new(86_400_000).ok();
+        request
+    }
+
     fn answer(&mut self, command: Command) -> Answer {
         match self.send(command) {
             Reply::Permitted(permission) => Answer::Permitted(*permission),
@@ -248,15 +254,29 @@ fn neither_a_look_up_nor_an_unsent_request_ends_the_outage() {
 }
 
 #[test]
+fn the_answer_to_a_request_from_before_the_outage_only_makes_a_probe_due() {
+    let mut leader = Leader::new();
+    let slow = leader.begin("slow");
+    assert!(matches!(leader.begin("dead"), Answer::Permitted(_)));
+    for number in 0..11 {
+        leader.charge(&format!("u{number}"), unknown());
+    }
+    leader.send(Command::FinishOwnCharge(Box::new(FinishOwnCharge {
+        key: IdempotencyKey::parse("L.1.dead").unwrap(),
+        token: FencingToken::NONE,
+        outcome: charged(),
+    })));
+    assert_eq!(leader.begin("next"), withheld(2_000));
+    leader.finish(&slow, charged());
+    leader.charge("probe", unknown());
+    assert_eq!(leader.begin("next"), withheld(4_000));
+}
+
+#[test]
 fn an_outage_withholds_nothing_but_a_new_attempt_at_its_provider() {
     let mut leader = Leader::new();
     leader.charge("paid", charged());
-    let with_keys = |leader: &mut Leader| {
-        let mut request = leader.request("keyed", "psp");
-        request.attempt.begin.times.keys_honoured = ValidForMs::new(86_400_000).ok();
-        request
-    };
-    let request = with_keys(&mut leader);
+    let request = leader.request_with_keys("keyed");
     let keyed = leader.ask(request);
     leader.finish(&keyed, unknown());
     let mut granted = leader.request("granted", "psp");
@@ -287,7 +307,7 @@ fn an_outage_withholds_nothing_but_a_new_attempt_at_its_provider() {
     leader.wait(2_000);
     leader.charge("probe", unknown());
     leader.wait(3_999);
-    let request = with_keys(&mut leader);
+    let request = leader.request_with_keys("keyed");
     let continued = leader.ask(request);
     assert!(
         matches!(&continued, Answer::Permitted(again) if again.is_continued),
@@ -326,6 +346,24 @@ fn a_due_probe_is_kept_for_a_fresh_invoice_for_half_a_minute() {
 }
 
 #[test]
+fn a_probe_that_the_ledger_refuses_is_still_kept_for_a_fresh_invoice() {
+    let mut leader = Leader::new();
+    leader.charge("no-card", not_sent());
+    for number in 0..11 {
+        leader.charge(&format!("u{number}"), unknown());
+    }
+    for fresh in ["fresh", "other"] {
+        assert_eq!(leader.begin(fresh), withheld(2_000));
+    }
+    leader.wait(2_000);
+    let mut wrong = leader.request("other", "psp");
+    wrong.attempt.begin.customer = CustomerId::new("stranger").unwrap();
+    assert_eq!(leader.ask(wrong), Answer::Other);
+    assert_eq!(leader.begin("no-card"), withheld(2_000));
+    leader.charge("fresh", charged());
+}
+
+#[test]
 fn an_invoice_that_is_withheld_for_a_day_needs_a_person() {
     let mut leader = Leader::in_outage();
     let is_listed = |leader: &Leader| {
@@ -344,12 +382,18 @@ fn an_invoice_that_is_withheld_for_a_day_needs_a_person() {
 #[test]
 fn an_operator_can_pause_a_named_provider() {
     let mut leader = Leader::new();
+    let request = leader.request_with_keys("keyed");
+    let keyed = leader.ask(request);
+    leader.finish(&keyed, unknown());
+    leader.wait(60_000);
     leader.send(Command::PauseProvider(PauseProvider {
         provider: ProviderId::new("psp").unwrap(),
         paused: true,
         reason: Evidence::new("wrong account").unwrap(),
     }));
     assert_eq!(leader.begin("inv"), Answer::Other);
+    let request = leader.request_with_keys("keyed");
+    assert_eq!(leader.ask(request), Answer::Other);
     let other = leader.request("inv", "bank");
     assert!(matches!(leader.ask(other), Answer::Permitted(_)));
 }

@@ -81,3 +81,28 @@ fn a_single_refusal_is_listed_for_its_cause_after_a_week() {
     ",
     );
 }
+
+#[test]
+fn a_call_that_finds_the_invoice_held_does_not_restart_the_day() {
+    check_partly_paid(
+        "
+          2h  ana asks inv of 49 version 1 => other amount: 19 due; total 49
+         20h  ben acquires inv for 10s     => token 2
+         20h  ana asks inv of 49 version 1 => held by ben; total 49
+         26h  ana asks inv of 49 version 1 => other amount: 19 due; total 49
+         26h  case of inv                  => begin_refused
+    ",
+    );
+}
+
+#[test]
+fn a_refusal_that_an_entry_has_made_void_does_not_count_for_the_next_one() {
+    check_partly_paid(
+        "
+          2h  ana asks inv of 49 charging 9 version 1 => other amount: 19 due; total 49
+          3h  ana changes inv transfer T2 of 10       => not before 0 ms; 9 due
+          3d  ana asks inv of 49 version 1            => other amount: 9 due; total 49
+          3d  case of inv                             => awaits its application
+    ",
+    );
+}

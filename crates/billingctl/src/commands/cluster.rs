@@ -140,7 +140,7 @@ async fn refuse_unused(client: &Client, provider: &str) -> Result<(), Problem> {
         return Ok(());
     }
     // An older cluster has no report, and no own charge that names its provider.
-    let report = client.collection_report(false).await.unwrap_or_default();
+    let report = client.collection_report(false).await?.unwrap_or_default();
     if report.providers.iter().any(|own| own.provider == provider) {
         return Ok(());
     }

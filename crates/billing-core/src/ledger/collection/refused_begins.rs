@@ -32,18 +32,21 @@ impl Ledger {
         }
         let wall = self.wall_earliest();
         self.extension.last_begin_at = Some(wall);
-        let cause = match reply {
-            Reply::OwnChargeState(state) => lasting_cause(begin, caller, state),
+        let state = match reply {
+            Reply::OwnChargeState(state) => Some(bare(state)),
             _ => None,
         };
+        // Another instance may hold the lease only to be refused too.
+        let is_held = matches!(state, Some(OwnChargeState::Held { .. }));
+        let cause = state.and_then(|state| lasting_cause(begin, caller, state));
         self.on_open_debt(&begin.invoice, |_, invoice| {
-            let before = invoice.extension.refused_begins.as_deref();
+            let before = invoice.refused_begins();
             let refused = cause.map(|cause| RefusedBegins {
                 cause,
-                since: before.map_or(wall, |before| before.since),
+                since: before.map_or(wall, |before| before.since.min(wall)),
                 is_repeated: before.is_some(),
             });
-            if refused.as_ref() != before {
+            if !is_held && refused.as_ref() != invoice.extension.refused_begins.as_deref() {
                 invoice.change().extension.refused_begins = refused.map(Box::new);
             }
             let called_at = invoice.extension.called_at.unwrap_or_default();
@@ -54,7 +57,18 @@ impl Ledger {
     }
 }
 
-/// Returns the cause of a refusal, unless the invoice ends that by itself or is listed for it.
+/// Returns the state without its total and its advice.
+fn bare(state: &OwnChargeState) -> &OwnChargeState {
+    match state {
+        OwnChargeState::WithTotal { state, .. } | OwnChargeState::WithNextCall { state, .. } => {
+            bare(state)
+        }
+        state => state,
+    }
+}
+
+/// Returns the cause of a bare refusal. None: time ends that refusal, or another rule lists the
+/// invoice for it.
 fn lasting_cause(
     begin: &BeginOwnCharge,
     caller: OwnCaller,
@@ -72,10 +86,9 @@ fn lasting_cause(
             currency: begin.currency,
         })),
         OwnChargeState::Paused(_) | OwnChargeState::Withheld { .. } => Some(BeginRefusal::Paused),
-        OwnChargeState::WithTotal { state, .. } | OwnChargeState::WithNextCall { state, .. } => {
-            lasting_cause(begin, caller, state)
-        }
-        OwnChargeState::Paid { .. }
+        OwnChargeState::WithTotal { .. }
+        | OwnChargeState::WithNextCall { .. }
+        | OwnChargeState::Paid { .. }
         | OwnChargeState::Held { .. }
         | OwnChargeState::NotBefore { .. }
         | OwnChargeState::OutcomeUnknown { .. }
@@ -98,8 +111,8 @@ impl Invoice {
         stands.then_some(refused)
     }
 
-    /// Whether its calls have been refused for a day. A single refusal may be that of an instance with
-    /// old data, so it gets as long as silence does.
+    /// Whether its calls have been refused for a day. After a single refusal that time is a week,
+    /// as for silence, because one instance may have read old data.
     pub(super) fn is_refused_for_long(&self, wall: WallTime) -> bool {
         self.refused_begins().is_some_and(|refused| {
             let patience_ms = if refused.is_repeated {

@@ -33,7 +33,8 @@ impl Ledger {
     /// Refuses an invoice that workers charge, another total, currency or customer than the
     /// recorded one unless its version is higher, a stale token, and a request id that is used up.
     ///
-    /// With a `pause`, the caller gets that in place of a new attempt.
+    /// With a `pause`, the caller gets that in place of a new permission. Only an outage lets an
+    /// open attempt continue, because that risks no further invoice.
     pub(crate) fn begin_own_charge(
         &mut self,
         begin: &BeginOwnCharge,
@@ -72,8 +73,9 @@ impl Ledger {
         }
         let answer = self.with_existing_invoice(id, |ledger, invoice| {
             let answer = ledger.answer_without_new_permission(invoice, begin, caller);
-            // The next holder of an open attempt continues it, and so risks no further invoice.
-            let pause = pause.filter(|_| invoice.unresolved_attempt().is_none());
+            let continues_in_outage = matches!(pause, Some(OwnChargeState::Withheld { .. }))
+                && invoice.unresolved_attempt().is_some();
+            let pause = pause.filter(|_| !continues_in_outage);
             answer.or_else(|| Some(invoice.reply_with(pause?)))
         });
         if let Some(answer) = answer {

@@ -18,7 +18,9 @@ use crate::own_charge::{
 impl Ledger {
     /// Returns what clients see of the invoice's own charges, or None if it has none.
     pub(crate) fn own_charge_view(&self, invoice: &Invoice) -> Option<OwnChargeView> {
-        if !invoice.has_own_charges() {
+        // A debt that was stated without a Begin has none yet, but people must see the refusals.
+        let is_refused = invoice.waits_for_order() && invoice.refused_begins().is_some();
+        if !invoice.has_own_charges() && !is_refused {
             return None;
         }
         let attempts = invoice

@@ -7,13 +7,15 @@ use super::proposals::QueuedCommand;
 use crate::node::raft_node::RaftNode;
 use crate::raft::types::LeaderId;
 
-/// Returns the batch with the leader's decision in each Begin that names a provider.
+/// Returns the batch with the leader's decision in each Begin that names a provider. A Begin
+/// inside `WithRecords` needs none, because an archived invoice is paid or cancelled.
 pub(super) fn mark_begins(
     node: &RaftNode,
     leadership: LeaderId,
     batch: Vec<QueuedCommand>,
 ) -> Vec<QueuedCommand> {
-    if !node.replica.providers.lock().has_outage() {
+    let is_named = |queued: &QueuedCommand| matches!(queued.command, Command::BeginAtProvider(_));
+    if !batch.iter().any(is_named) || !node.replica.providers.lock().has_outage() {
         return batch;
     }
     // Without a time, the proposer refuses the batch.
