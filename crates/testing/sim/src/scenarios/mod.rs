@@ -102,7 +102,7 @@ const fn in_fast_shop(name: &'static str, run: fn(&mut World) -> Result<()>) -> 
     }
 }
 
-pub const ALL: [Scenario; 50] = [
+pub const ALL: [Scenario; 52] = [
     scenario!(swarm),
     scenario!(swarm_changes),
     scenario!(swarm_restores),
@@ -162,6 +162,16 @@ pub const ALL: [Scenario; 50] = [
         name: "own_charges_restores",
         settings: own_charges::restores::settings,
         run: own_charges::restores::run,
+    },
+    Scenario {
+        name: "own_outage",
+        settings: own_charges::outage::settings,
+        run: own_charges::outage::run,
+    },
+    Scenario {
+        name: "own_outage_failover",
+        settings: own_charges::outage::settings,
+        run: own_charges::outage::run_with_failover,
     },
     Scenario {
         name: "own_stories",

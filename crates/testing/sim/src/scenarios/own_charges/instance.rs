@@ -23,7 +23,9 @@ use super::debt::{Change, Debt};
 use super::events::Event;
 use super::lost_replies::LossyNet;
 use super::provider::Delivery;
-use super::setup::{Fallible, Setup, TTL, failure, named_outcome_of, not_sent, outcome_of};
+use super::setup::{
+    Fallible, PROVIDER, Setup, TTL, failure, named_outcome_of, not_sent, outcome_of,
+};
 use crate::machines::{DRIFT_DECLARED, Machine, endpoints};
 
 /// With keys, the longest stall after which the function still sends. A stall until the provider
@@ -80,6 +82,8 @@ impl Instance {
             holder: format!("{}/{number}", self.machine.name),
             machine: self.machine.clone(),
             company: self.company.clone(),
+            // The first instance is an older program, as during a rollout.
+            names_provider: self.position > 0,
             client,
             net,
         });
@@ -105,6 +109,7 @@ struct Process {
     holder: String,
     machine: Machine,
     company: Arc<Company>,
+    names_provider: bool,
     client: Client,
     net: LossyNet,
 }
@@ -244,6 +249,9 @@ impl Process {
     async fn call_block(&self, call: &Call<'_>) -> Option<ChargeResult> {
         let debt = call.debt;
         let mut charge = self.company.charge_of(debt, &call.setup, call.has_fee);
+        if self.names_provider {
+            charge = charge.provider(PROVIDER);
+        }
         let lease = self.maybe_acquire(debt).await;
         if let Some(lease) = &lease {
             charge = charge.under_lease(lease.token());

@@ -19,6 +19,7 @@ mod holders;
 mod instance;
 mod judge;
 mod lost_replies;
+pub mod outage;
 mod provider;
 mod questions;
 pub mod restores;

@@ -13,6 +13,7 @@ use crate::clock::true_wall_ms;
 
 pub const CURRENCY: &str = "USD";
 pub const CUSTOMER: &str = "ana";
+pub const PROVIDER: &str = "psp";
 pub const TTL: Duration = Duration::from_secs(3);
 pub const SEND_WINDOW: Duration = Duration::from_secs(3);
 /// The shortest time in flight that an application states.
