@@ -107,7 +107,7 @@ async fn finish(
 
 /// Records news about a payment, as a webhook brings it.
 ///
-/// Needs the role `charger`. Any instance may send news, twice, late and in any order.
+/// Needs the role `charger` or `clerk`. Any instance may send news, twice, late and in any order.
 #[utoipa::path(post, path = "/v1/charges/report-payment", request_body = ReportPaymentRequest, responses(
     (status = 200, description = "The news is recorded.", body = ChargeStateResponse),
     (status = 409, description = "The cluster has refused the news, for example a failure for an unknown invoice.", body = Problem, content_type = "application/problem+json"),

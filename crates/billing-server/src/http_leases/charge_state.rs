@@ -14,7 +14,8 @@ pub struct ChargeState {
     /// The reason and the next step, for people.
     pub message: String,
     /// With `held`: until the lease ends. With `not_before`: until the next attempt may begin. With
-    /// `outcome_unknown`: until a look-up at the provider can show that nothing was charged.
+    /// `outcome_unknown`: until a look-up at the provider can show that nothing was charged. With
+    /// `paused` for an outage of the provider: until the next probe.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     wait_ms: Option<u64>,
@@ -72,7 +73,7 @@ impl From<v1::ChargeState> for ChargeState {
         ChargeState {
             reason: name.to_ascii_lowercase(),
             message: state.message,
-            wait_ms: has_wait.then_some(state.wait_ms),
+            wait_ms: (has_wait || state.wait_ms > 0).then_some(state.wait_ms),
             holder: if_set(state.holder),
             key: if_set(state.key),
             payment_id: if_set(state.payment_id),

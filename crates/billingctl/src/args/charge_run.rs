@@ -24,7 +24,7 @@ Answers of the look-up: charged, pending, payment_failed (or failed), and
 
 Example:
   billingctl charge run inv-8 --total 49.00 --currency EUR \\
-      --customer cus_42 -- ./charge.sh";
+      --customer cus_42 --provider acme -- ./charge.sh";
 
 /// Charge an invoice once with your own script, at any payment provider.
 ///

@@ -78,7 +78,7 @@ Examples:
   billingctl invoice list --needs-person              # what waits for you
   billingctl invoice undo inv-7                       # take something back
   billingctl doctor
-  billingctl charge run inv-8 --total 49.00 --currency EUR \\
+  billingctl charge run inv-8 --total 49.00 --currency EUR --provider acme \\
       --customer cus_42 -- ./charge.sh                # your own charge, once
   billingctl lease acquire report -- ./report.sh      # one machine at a time
 
