@@ -6,9 +6,8 @@ use billing_types::limits::{
     EVIDENCE_BYTES_MAX, KEY_RETENTION_MS_MAX, OWN_IN_FLIGHT_MS, OWN_NOT_SENT_WAIT_MS,
     OWN_SEND_WINDOW_MS, PENDING_MS_MAX, TEXT_BYTES_MAX,
 };
-use billing_types::own_charge::OwnDebt;
+use billing_types::own_charge::{BeginRefusal, OwnDebt, RefusedBegins};
 use billing_types::own_payment::ReturnDates;
-use billing_types::refused_begin::{BeginRefusal, RefusedBegins};
 use billing_types::{
     Admission, BeginAtProvider, BeginOwnAttempt, BeginOwnCharge, Command, Currency, CustomerId,
     DeclineCode, Detail, Evidence, FencingToken, FinishOwnCharge, HolderId, IdempotencyKey,

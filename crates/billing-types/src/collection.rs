@@ -86,7 +86,7 @@ pub enum PersonReason {
     LateReturn,
     /// The ledger could not record a return, a refund or a reversal.
     UnrecordedNews,
-    /// Its application calls, and Begin keeps refusing: see [`crate::refused_begin`].
+    /// Its application calls, and Begin keeps refusing: see [`crate::own_charge::RefusedBegins`].
     BeginRefused,
 }
 

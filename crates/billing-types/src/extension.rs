@@ -28,12 +28,11 @@ use crate::legacy_entry::{Decision, Entry, KeptPayment};
 use crate::order::{
     BeforeCustomer, EarlyAttempts, Order, RecentDeclines, Repeats, SuspendedSchedule,
 };
-use crate::own_charge::{OwnAttempt, RunningHolder};
+use crate::own_charge::{OwnAttempt, RefusedBegins, RunningHolder};
 use crate::own_invoice::OwnVersion;
 use crate::own_payment::{
     EarlyNews, ReturnDates, TrackedPayment, UncheckedPayments, UnrecordedNews,
 };
-use crate::refused_begin::RefusedBegins;
 use crate::row_question::{AwaitedVoidRow, Rise};
 
 /// Declares a struct of optional fields. A line is `name: Type = tag, since release;`.

@@ -30,7 +30,6 @@ pub mod own_payment;
 pub mod own_sum;
 pub mod query;
 mod refusal;
-pub mod refused_begin;
 pub mod rejection;
 pub mod release;
 pub mod reply;

@@ -15,7 +15,6 @@ use crate::limits::OUTAGE_AFTER_UNKNOWN;
 pub use crate::look_up_ticket::LookUpTicket;
 use crate::own_payment::{ReturnDates, UnrecordedNews};
 use crate::own_sum::OwnSum;
-use crate::refused_begin::RefusedBegins;
 use crate::rejection::Rejection;
 use crate::status::InvoiceStatus;
 
@@ -219,6 +218,30 @@ impl fmt::Display for OwnChargeState {
             Self::OtherDebt { why, .. } => why.fmt(f),
         }
     }
+}
+
+/// The Begins in a row that were refused for a cause which no wait of the invoice ends.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RefusedBegins {
+    /// Of the newest one.
+    pub cause: BeginRefusal,
+    pub since: WallTime,
+    /// There was more than one.
+    pub is_repeated: bool,
+}
+
+/// Why a Begin was refused, with what its caller has stated. An invoice stores a variant by its
+/// position.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BeginRefusal {
+    OtherAmount(AmountMinor),
+    Outdated {
+        version: u64,
+        highest: u64,
+    },
+    OtherDebt(OwnDebt),
+    /// By an outage of its provider, by an operator, or because the nodes' clocks differ.
+    Paused,
 }
 
 /// What clients see of an invoice that its application charges itself.

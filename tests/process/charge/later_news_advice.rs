@@ -238,7 +238,7 @@ async fn a_typed_refund_and_its_news_count_once() -> Result<()> {
         ];
         follow_with(&cluster, id, "do not refund it again", &values)?;
         let news = PaymentNews::refunded(id, &payment, "re_1", 2_000);
-        tell(&cluster, id, news).await?;
+        tell(&cluster, id, news.at(SystemTime::now())).await?;
     }
     expect_question(&cluster, "worded", "typed by a person", "MAY_REPEAT_NEWS").await?;
     follow(&cluster, "worded", "is the same money as", "PAID")?;

@@ -110,8 +110,8 @@ fn required_refusals() -> Vec<String> {
         Paid Held NotBefore OutcomeUnknown NeedsPerson Cancelled Paused OtherAmount Pending LookUp
         Outdated WithTotal OtherDebt
     } exempt {
-        // Release 8 has added it.
-        WithNextCall
+        // Release 8 has added these.
+        WithNextCall Withheld
     });
     refusals.to_vec()
 }

@@ -560,7 +560,6 @@ fn a_repeat_of_the_answer_about_another_customer_gives_nothing_up() {
     );
 }
 
-
 #[test]
 fn an_answer_about_a_refund_ends_when_a_transfer_is_corrected() {
     check_paid(

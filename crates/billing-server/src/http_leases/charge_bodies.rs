@@ -274,6 +274,9 @@ impl TryFrom<BeginRequest> for v1::BeginRequest {
             .map_err(|_| invalid_field("keys_honoured_ms"))?;
         begin.sends_reference = request.sends_reference.unwrap_or(false);
         begin.has_look_up = request.has_look_up.unwrap_or(false);
+        if request.provider.as_deref() == Some("") {
+            return Err(invalid_field("provider"));
+        }
         begin.provider = request.provider.unwrap_or_default();
         let version = request.version.map(u64::try_from).transpose();
         begin.version = version.map_err(|_| invalid_field("version"))?;

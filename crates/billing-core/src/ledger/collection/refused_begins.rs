@@ -7,8 +7,7 @@ use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::state::Invoice;
 use crate::limits::{APPLICATION_AWAITED_MS, BEGINS_REFUSED_MS};
-use crate::own_charge::{OwnChargeState, OwnDebt};
-use crate::refused_begin::{BeginRefusal, RefusedBegins};
+use crate::own_charge::{BeginRefusal, OwnChargeState, OwnDebt, RefusedBegins};
 use crate::reply::Reply;
 
 /// An invoice keeps the time of its last call to within this, so that polling changes no record.
