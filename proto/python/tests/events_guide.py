@@ -25,6 +25,7 @@ from support import ENDPOINTS, PATIENCE, billingctl, wait_until
 PAGE = (Path(__file__).parents[3] / "docs/clients/events.md").read_text()
 BLOCKS = "".join(block.split("```")[0] for block in PAGE.split("```python\n")[1:])
 PROGRAM = re.sub(r'Client\("[^"]*"', f'Client("{ENDPOINTS}", timeout={PATIENCE}', BLOCKS)
+(BEGIN_AGAIN,) = re.findall(r"`(UPDATE cursors [^`]*)`", PAGE)
 # Stands for a cluster that has dropped all its events.
 DROP_EVENTS = """
 from dataclasses import replace
@@ -71,9 +72,8 @@ class Guide(Charging):
         return self.db.execute(query, [self.name]).fetchone()
 
     def cursor(self, reader: str) -> Any:
-        return self.db.execute("SELECT cursor FROM cursors WHERE reader = ?", [reader]).fetchone()[
-            0
-        ]
+        query = "SELECT cursor FROM cursors WHERE reader = ?"
+        return self.db.execute(query, [reader]).fetchone()[0]
 
     def store_gone_cursors(self) -> None:
         with billingd.testing.start_node() as node, self.db:
@@ -81,7 +81,7 @@ class Guide(Charging):
 
     def run_billing_job(self, payment_id: str) -> billingd.ChargeResult:
         due_minor, _ = self.due_and_paid()
-        return self.charge(returning(billingd.Charged(payment_id)), amount_minor=due_minor)
+        return self.charge(returning(billingd.Charged(payment_id)), amount_minor=due_minor or None)
 
     def report_return(self, payment_id: str, amount_minor: int) -> None:
         back = billingd.Returned(payment_id, return_id=f"r{payment_id}", amount_minor=amount_minor)
@@ -119,16 +119,21 @@ class Guide(Charging):
         ]
         self.assertCountEqual(self.db.execute(query, [self.name]).fetchall(), books)
 
-    def test_the_tables_catch_up_after_a_cursor_is_gone(self) -> None:
+    def test_a_gone_cursor_leaves_the_tables_alone_until_a_person_begins_again(self) -> None:
         self.add_invoice(self.name)
         self.add_invoice("never-charged")
         self.charge()
         for change in "", DROP_EVENTS:
             self.db.execute("UPDATE invoices SET due_minor = 4900, paid_minor = 0")
             self.store_gone_cursors()
+            self.assertEqual(self.start("follow(update_tables)").wait(PATIENCE), 1)
+            self.assertEqual(self.due_and_paid(), (4900, 0))
+            with self.db:
+                self.db.execute(BEGIN_AGAIN)
             loop = self.start(f"{change}\nfollow(update_tables)")
             wait_until(lambda: self.due_and_paid() == (0, 4900))
             loop.kill()
+            loop.wait()
 
     def test_the_chat_gets_each_new_case_as_plain_text(self) -> None:
         self.charge(returning(billingd.Declined("before_the_start", never=True)))
