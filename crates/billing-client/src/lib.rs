@@ -6,16 +6,22 @@
 //! # async fn pay(_: i64, _: &str) -> std::io::Result<String> { Ok(String::new()) }
 //! # async fn charge() -> Result<(), Box<dyn std::error::Error>> {
 //! let client = Client::connect(["127.0.0.1:7101"]).await?;
-//! let invoice = OwnCharge::new("inv-7", 4900, "EUR", "cus_42");
-//! let result = client
-//!     .charge_once(&invoice, "worker-1", |permission| async move {
+//! let invoice = OwnCharge::new("inv-7", 4900, "EUR", "cus_42").provider("acme");
+//! loop {
+//!     let call = client.charge_once(&invoice, "worker-1", |permission| async move {
 //!         // Your one request to the provider. An error means that the outcome is unknown.
 //!         let payment_id = pay(permission.amount_minor(), permission.key()).await?;
 //!         Ok(ChargeOutcome::charged(&payment_id))
-//!     })
-//!     .await?;
-//! if let Some(wait) = result.call_again_in() {
-//!     println!("call again in {wait:?}: {}", result.state.message);
+//!     });
+//!     let wait = match call.await {
+//!         Ok(result) => result.call_again_in(), // None: the invoice is paid or cancelled.
+//!         Err(error) => {
+//!             eprintln!("{error}"); // It is safe to call again after any error.
+//!             Some(std::time::Duration::from_secs(60))
+//!         }
+//!     };
+//!     let Some(wait) = wait else { break };
+//!     tokio::time::sleep(wait).await;
 //! }
 //! # Ok(())
 //! # }
