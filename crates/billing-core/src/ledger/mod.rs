@@ -45,7 +45,6 @@ use crate::audit::{AuditEvent, RecordFields};
 use crate::command::{Command, OwnCaller, StateDebt};
 use crate::day::Day;
 use crate::debt::Owner;
-use crate::event_view::EventInvoiceView;
 use crate::extension::LedgerExtension;
 use crate::ids::{
     Actor, AttemptNumber, ClusterTime, Detail, Evidence, FencingToken, IdempotencyKey, InvoiceId,
@@ -63,6 +62,7 @@ use crate::release::{Formats, JOURNAL};
 use crate::reply::{Alarm, Applied, ArchivedAudit, ArchivedInvoice, Reply};
 use crate::rule;
 use legacy::Addition;
+use own_charge::events::CommandEvents;
 use record::archive::Archive;
 use record::audit_log::AuditLog;
 use record::index::Index;
@@ -207,9 +207,7 @@ struct ApplyContext {
     sharing: BTreeSet<InvoiceId>,
     /// For `announce_changed`: the changed records that are more than a leased id.
     changed_debts: Vec<InvoiceId>,
-    /// For `note_untold_changes`: the own invoices of the current command, as they were before it.
-    /// None: the command has made the invoice an own one.
-    views_before: BTreeMap<InvoiceId, Option<EventInvoiceView>>,
+    events: CommandEvents,
     archived: Vec<ArchivedInvoice>,
     archived_audit: Vec<ArchivedAudit>,
     /// Archived invoices that this log entry has put back into memory, with their record numbers.
@@ -247,7 +245,7 @@ impl ApplyContext {
             newly_due: Vec::new(),
             sharing: BTreeSet::new(),
             changed_debts: Vec::new(),
-            views_before: BTreeMap::new(),
+            events: CommandEvents::default(),
             archived: Vec::new(),
             archived_audit: Vec::new(),
             put_back: Vec::new(),
@@ -297,7 +295,6 @@ impl Ledger {
     /// could cause a double charge.
     pub fn apply(&mut self, stamp: Stamp, batch: &[(Actor, Command)]) -> Applied {
         let time_before = self.scalars.now;
-        let audited_before = self.audit.last_index();
         self.scalars.applies += 1;
         self.scalars.wall = stamp.wall;
         self.scalars.wall_jumped_ms = stamp.wall_jumped_ms;
@@ -337,12 +334,11 @@ impl Ledger {
         }
         self.expire();
         self.announce_changed();
-        self.note_untold_changes(audited_before);
+        self.note_untold_changes();
         let mut failed_self_checks = Vec::new();
         for (nth, (actor, command)) in batch.iter().enumerate() {
             if results[nth].is_none() {
                 self.context.actor = actor.clone();
-                let audited_before = self.audit.last_index();
                 let result = self.run(command);
                 if let Ok(reply) = &result {
                     failed_self_checks.extend(self.self_check(nth, command, reply));
@@ -350,7 +346,7 @@ impl Ledger {
                 results[nth] = Some(result);
                 self.serve_freed_invoices();
                 self.announce_changed();
-                self.note_untold_changes(audited_before);
+                self.note_untold_changes();
             }
         }
         self.context.actor = self.context.ledger_actor.clone();
@@ -586,7 +582,7 @@ impl Ledger {
             }
         }
         self.context.changed_debts.clear();
-        self.context.views_before.clear();
+        self.context.events.clear();
         self.context.invoices.clear();
     }
 
@@ -617,6 +613,11 @@ impl Ledger {
     ) {
         if !rule!(EveryGrantAudited) && matches!(what, AuditEvent::Acquired { .. }) {
             return;
+        }
+        if let Some(invoice) = invoice
+            && !what.is_silent()
+        {
+            self.context.events.tell(invoice, what.entry());
         }
         let key = match (&self.scalars.ledger_id, number, invoice) {
             (Some(ledger), Some(number), Some(invoice)) => Some(IdempotencyKey {

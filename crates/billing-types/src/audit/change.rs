@@ -73,14 +73,7 @@ impl AuditRecord {
     /// Returns the invoice for which the nodes serve this record as an event. None: it is no event.
     #[must_use]
     pub fn event_invoice(&self) -> Option<InvoiceId> {
-        let is_silent = match &self.what {
-            // The record before this one is the event.
-            AuditEvent::EntryRecorded { kind, .. } => kind.is_money_in(),
-            AuditEvent::LookedUpNone { counts } => !counts,
-            AuditEvent::ObjectAttached { .. } => true,
-            other => other.lease().is_some(),
-        };
-        if is_silent {
+        if self.what.is_silent() {
             return None;
         }
         self.invoice
@@ -92,21 +85,46 @@ impl AuditRecord {
     /// Returns the id of the entry or the open dispute that this record is about, if any.
     #[must_use]
     pub fn event_entry(&self) -> Option<Reference> {
-        match &self.what {
-            AuditEvent::Charged { reference: id }
-            | AuditEvent::MarkedPaid { reference: id }
-            | AuditEvent::PaymentStruck { reference: id, .. }
-            | AuditEvent::EntryRecorded { id, .. }
-            | AuditEvent::EntryCorrected { id, .. }
-            | AuditEvent::DisputeOpened { id, .. }
-            | AuditEvent::DisputeWon { id }
-            | AuditEvent::PaymentSplit { payment: id, .. }
-            | AuditEvent::RefundExplained { refund: id, .. } => Some(id.clone()),
-            AuditEvent::Undone { entry, .. } => entry.clone(),
-            _ => match self.noted_change()?.1 {
-                NotedChange::EntryCounts(id) | NotedChange::EntryDropped(id) => Some(id),
-                NotedChange::NeedEnded | NotedChange::Other => None,
-            },
+        if let Some(entry) = self.what.entry() {
+            return Some(entry.clone());
+        }
+        match self.noted_change()?.1 {
+            NotedChange::EntryCounts(id) | NotedChange::EntryDropped(id) => Some(id),
+            NotedChange::NeedEnded | NotedChange::Other => None,
+        }
+    }
+}
+
+impl AuditEvent {
+    /// Whether its record is no event for applications, even if it has an invoice.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_silent(&self) -> bool {
+        match self {
+            // The record before this one is the event.
+            Self::EntryRecorded { kind, .. } => kind.is_money_in(),
+            Self::LookedUpNone { counts } => !counts,
+            Self::ObjectAttached { .. } => true,
+            other => other.lease().is_some(),
+        }
+    }
+
+    /// Returns the id of the entry or the open dispute that its fields name.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn entry(&self) -> Option<&Reference> {
+        match self {
+            Self::Charged { reference: id }
+            | Self::MarkedPaid { reference: id }
+            | Self::PaymentStruck { reference: id, .. }
+            | Self::EntryRecorded { id, .. }
+            | Self::EntryCorrected { id, .. }
+            | Self::DisputeOpened { id, .. }
+            | Self::DisputeWon { id }
+            | Self::PaymentSplit { payment: id, .. }
+            | Self::RefundExplained { refund: id, .. } => Some(id),
+            Self::Undone { entry, .. } => entry.as_ref(),
+            _ => None,
         }
     }
 }

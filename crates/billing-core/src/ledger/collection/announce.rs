@@ -50,16 +50,15 @@ impl Ledger {
         for (id, reason) in news {
             self.with_existing_invoice(id, |ledger, invoice| {
                 let before = std::mem::replace(&mut invoice.change().extension.announced, reason);
-                match reason {
-                    _ if before == reason => {}
-                    Some(reason) => {
-                        ledger.append_ledger_audit(PersonNeeded::new(id.clone(), reason).event());
-                    }
-                    None if ledger.has(Addition::Events) => {
-                        ledger.append_ledger_audit(NotedChange::NeedEnded.event(id));
-                    }
-                    None => {}
-                }
+                let what = match reason {
+                    _ if before == reason => return,
+                    Some(reason) => PersonNeeded::new(id.clone(), reason).event(),
+                    None if ledger.has(Addition::Events) => NotedChange::NeedEnded.event(id),
+                    None => return,
+                };
+                // Only the text of this record names the invoice.
+                ledger.context.events.tell(id, None);
+                ledger.append_ledger_audit(what);
             });
         }
         self.context.actor = sender;

@@ -1,10 +1,14 @@
-//! Says what an event shows of its invoice, and gives every change of an own invoice an audit record.
+//! Says what an event shows of its invoice, and gives each change of an own invoice a record.
 //!
-//! No rule has to remember that. The ledger compares each own invoice before and after a command, and
-//! notes what the command's records have left out. See docs/reference/events.md.
+//! No rule has to remember that. The ledger compares each own invoice before and after a command,
+//! and notes what the command's audit records have left out. See docs/reference/events.md.
+//!
+//! Every replica does this for every command, and a view needs the invoice's whole account. So the
+//! ledger keeps the earlier record, and builds views only if they can show an untold change.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::audit::NotedChange;
 use crate::entry::EntryKind;
@@ -18,9 +22,42 @@ use crate::ledger::money::own_sum::lost_here;
 use crate::ledger::record::packed::unpack;
 use crate::ledger::record::state::Invoice;
 
+/// What [`Ledger::note_untold_changes`] needs to know about the current command.
+#[derive(Clone, Default)]
+pub(in crate::ledger) struct CommandEvents {
+    /// The own invoices that its rules have got. None: the command has made it an own invoice.
+    before: BTreeMap<InvoiceId, Option<InvoiceBefore>>,
+    /// One item for each of its events.
+    told: Vec<ToldChange>,
+}
+
+/// The invoice of an event, and the entry that the event names.
+type ToldChange = (InvoiceId, Option<Reference>);
+
+/// An own invoice as it was before the current command.
+#[derive(Clone)]
+struct InvoiceBefore {
+    /// Shared with the ledger's table, so a rule that changes the invoice changes a copy.
+    invoice: Arc<Invoice>,
+    /// The only part of a view that also depends on the rest of the ledger.
+    to_refund: u64,
+}
+
+impl CommandEvents {
+    /// Notes that the audit log has got an event of the invoice.
+    pub fn tell(&mut self, invoice: &InvoiceId, entry: Option<&Reference>) {
+        self.told.push((invoice.clone(), entry.cloned()));
+    }
+
+    pub fn clear(&mut self) {
+        self.before.clear();
+        self.told.clear();
+    }
+}
+
 impl Ledger {
-    /// Returns what an event shows of the invoice, or None if the id is no invoice. `archived` is its
-    /// record, if it has left the memory.
+    /// Returns what an event shows of the invoice, or None if the id is no invoice. `archived` is
+    /// its record, if it has left the memory.
     #[must_use]
     pub fn event_invoice(
         &self,
@@ -30,105 +67,100 @@ impl Ledger {
         let archived = archived.and_then(unpack).map(Cow::Owned);
         let invoice = archived.or_else(|| self.invoices.peek(id))?;
         let is_invoice = !invoice.is_lease_only() || invoice.has_own_charges();
-        is_invoice.then(|| self.event_view(&invoice))
+        is_invoice.then(|| invoice.event_view(self.sum_to_refund(&invoice)))
     }
 
-    fn event_view(&self, invoice: &Invoice) -> EventInvoiceView {
-        let account = invoice.account();
-        let mut balance = if invoice.has_journal() {
-            account.balance
-        } else {
-            invoice.balance()
-        };
-        balance.to_refund = self.sum_to_refund(invoice);
-        let lines = account.book.lines.iter();
-        EventInvoiceView {
-            status: invoice.status(),
-            is_own: invoice.check_is_own().is_ok(),
-            debt: invoice.debt(),
-            version: invoice.extension.version.as_ref().map(|known| known.number),
-            balance,
-            need: invoice.extension.announced,
-            entries: lines
-                .map(|line| invoice.event_entry(&account.book, line))
-                .collect(),
-        }
-    }
-
-    /// Keeps the view of an own invoice that a rule is about to get, unless the current command has
-    /// had the invoice before.
-    pub(in crate::ledger) fn keep_view_before(&mut self, invoice: &Invoice) {
-        if self.lacks_view_before(invoice) {
-            let view = Some(self.event_view(invoice));
-            self.context.views_before.insert(invoice.id.clone(), view);
+    /// Keeps an own invoice that a rule is about to get, unless the command has had it before.
+    pub(in crate::ledger) fn keep_invoice_before(&mut self, invoice: &Arc<Invoice>) {
+        if self.lacks_invoice_before(invoice) {
+            let before = InvoiceBefore {
+                invoice: Arc::clone(invoice),
+                to_refund: self.sum_to_refund(invoice),
+            };
+            let events = &mut self.context.events;
+            events.before.insert(invoice.id.clone(), Some(before));
         }
     }
 
     /// Notes an invoice that a rule has just made an own one.
     pub(in crate::ledger) fn note_if_newly_own(&mut self, invoice: &Invoice) {
-        if self.lacks_view_before(invoice) {
-            self.context.views_before.insert(invoice.id.clone(), None);
+        if self.lacks_invoice_before(invoice) {
+            self.context.events.before.insert(invoice.id.clone(), None);
         }
     }
 
-    fn lacks_view_before(&self, invoice: &Invoice) -> bool {
+    fn lacks_invoice_before(&self, invoice: &Invoice) -> bool {
         invoice.has_own_charges()
             && self.has(Addition::Events)
-            && !self.context.views_before.contains_key(&invoice.id)
+            && !self.context.events.before.contains_key(&invoice.id)
     }
 
-    /// Ends a command: writes a record for each change of an own invoice that the records after the
-    /// index `audited_before` do not tell.
-    pub(in crate::ledger) fn note_untold_changes(&mut self, audited_before: u64) {
-        let views_before = std::mem::take(&mut self.context.views_before);
-        if views_before.is_empty() {
-            return;
+    /// Ends a command: writes a record for each change of an own invoice that has no event yet.
+    pub(in crate::ledger) fn note_untold_changes(&mut self) {
+        let mut events = std::mem::take(&mut self.context.events);
+        if !events.before.is_empty() {
+            events.told.sort_unstable();
         }
-        // The invoices that have an event, each with the entries that its events name.
-        let mut told: BTreeMap<InvoiceId, BTreeSet<Reference>> = BTreeMap::new();
-        for record in self.audit.from(audited_before + 1) {
-            if let Some(id) = record.event_invoice() {
-                told.entry(id).or_default().extend(record.event_entry());
+        for (id, before) in &events.before {
+            let start = events.told.partition_point(|(other, _)| other < id);
+            let end = events.told.partition_point(|(other, _)| other <= id);
+            for change in self.untold_changes(id, before.as_ref(), &events.told[start..end]) {
+                self.append_ledger_audit(change.event(id));
             }
         }
-        for (id, before) in views_before {
-            let Some(after) = self.event_invoice(&id, None) else {
-                continue;
-            };
-            for change in untold_changes(before.as_ref(), &after, told.get(&id)) {
-                self.append_ledger_audit(change.event(&id));
+        // The next command reuses the memory.
+        events.clear();
+        self.context.events = events;
+    }
+
+    /// Returns the invoice's changes that need a record. `told` has its events of this command.
+    fn untold_changes(
+        &self,
+        id: &InvoiceId,
+        before: Option<&InvoiceBefore>,
+        told: &[ToldChange],
+    ) -> Vec<NotedChange> {
+        let Some(after) = self.invoices.peek(id) else {
+            return Vec::new();
+        };
+        let is_named =
+            |entry: &Reference| told.iter().any(|(_, named)| named.as_ref() == Some(entry));
+        let mut changes = Vec::new();
+        let mut has_changed = true;
+        if let Some(before) = before {
+            let to_refund = self.sum_to_refund(&after);
+            let is_untouched =
+                std::ptr::eq(&*before.invoice, &*after) && before.to_refund == to_refund;
+            // One event covers the status and the sums, but each changed entry needs its own.
+            if is_untouched || (!told.is_empty() && after.all_entries(is_named)) {
+                return changes;
             }
+            let before = before.invoice.event_view(before.to_refund);
+            let after = after.event_view(to_refund);
+            let unnamed = after
+                .entries
+                .iter()
+                .filter(|entry| !is_named(&entry.recorded_id));
+            changes.extend(unnamed.filter_map(|entry| entry_change(&before, entry)));
+            has_changed = before != after;
         }
+        if has_changed && changes.is_empty() && told.is_empty() {
+            changes.push(NotedChange::Other);
+        }
+        changes
     }
 }
 
-/// Returns the changes that need a record. `before` is None if the invoice was no own one. `told` has
-/// the entries that the command's events name, and is None if the command has no event of the invoice.
-fn untold_changes(
-    before: Option<&EventInvoiceView>,
-    after: &EventInvoiceView,
-    told: Option<&BTreeSet<Reference>>,
-) -> Vec<NotedChange> {
-    let mut changes = Vec::new();
-    if let Some(before) = before {
-        for entry in &after.entries {
-            let id = &entry.recorded_id;
-            let mut earlier = before.entries.iter();
-            let earlier = earlier.find(|earlier| earlier.recorded_id == *id);
-            let is_same = earlier.and_then(as_counted) == as_counted(entry);
-            if is_same || told.is_some_and(|told| told.contains(id)) {
-                continue;
-            }
-            changes.push(match entry.counted {
-                0 => NotedChange::EntryDropped(id.clone()),
-                _ => NotedChange::EntryCounts(id.clone()),
-            });
-        }
+/// Returns the change of an entry, or None if it counts as it did `before`.
+fn entry_change(before: &EventInvoiceView, entry: &EventEntryView) -> Option<NotedChange> {
+    let id = &entry.recorded_id;
+    let mut earlier = before.entries.iter();
+    let earlier = earlier.find(|earlier| earlier.recorded_id == *id);
+    match entry.counted {
+        _ if earlier.and_then(as_counted) == as_counted(entry) => None,
+        0 => Some(NotedChange::EntryDropped(id.clone())),
+        _ => Some(NotedChange::EntryCounts(id.clone())),
     }
-    if changes.is_empty() && told.is_none() && before != Some(after) {
-        changes.push(NotedChange::Other);
-    }
-    changes
 }
 
 /// Returns the id and the amount with which the entry counts, if it does.
@@ -137,6 +169,36 @@ fn as_counted(entry: &EventEntryView) -> Option<(&Reference, u64)> {
 }
 
 impl Invoice {
+    fn event_view(&self, to_refund: u64) -> EventInvoiceView {
+        let account = self.account();
+        let mut balance = if self.has_journal() {
+            account.balance
+        } else {
+            self.balance()
+        };
+        balance.to_refund = to_refund;
+        let lines = account.book.lines.iter();
+        EventInvoiceView {
+            status: self.status(),
+            is_own: self.check_is_own().is_ok(),
+            debt: self.debt(),
+            version: self.extension.version.as_ref().map(|known| known.number),
+            balance,
+            need: self.extension.announced,
+            entries: lines
+                .map(|line| self.event_entry(&account.book, line))
+                .collect(),
+        }
+    }
+
+    /// Whether `test` holds for the id of every entry that was ever recorded. Needs no account.
+    fn all_entries(&self, test: impl Fn(&Reference) -> bool) -> bool {
+        self.journal().iter().all(|fact| match &fact.kind {
+            FactKind::Entry(posting) => test(&posting.id),
+            _ => true,
+        })
+    }
+
     fn event_entry(&self, book: &Book, line: &Line) -> EventEntryView {
         let counted = match line.kind() {
             _ if !line.counts => 0,

@@ -40,7 +40,7 @@ mod begin;
 mod changes;
 mod dates;
 mod early_news;
-mod events;
+pub(super) mod events;
 mod finish;
 mod holders;
 mod life_cycle;

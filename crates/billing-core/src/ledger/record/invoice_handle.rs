@@ -154,7 +154,7 @@ impl Ledger {
         mut taken: InvoiceHandle,
         rule: impl FnOnce(&mut Self, &mut InvoiceHandle) -> T,
     ) -> T {
-        self.keep_view_before(&taken);
+        self.keep_invoice_before(&taken.invoice);
         let result = rule(self, &mut taken);
         self.note_if_newly_own(&taken);
         self.give_back(taken);
