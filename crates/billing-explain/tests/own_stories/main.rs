@@ -31,7 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use billing_core::limits::RELEASE;
 use billing_core::release::ONE_SUM;
 use judge::Demand;
-use story::Story;
+use story::{Network, Outcome, Setup, Story};
 use world::World;
 
 const STORIES: u64 = 300;
@@ -116,6 +116,28 @@ fn the_judge_finds_wrong_money_and_wrong_refunds_in_release_7() {
         }
     }
     panic!("release 7 has never broken {unseen:?}");
+}
+
+#[test]
+fn the_silence_of_an_application_and_its_end_have_events() {
+    let story = Story {
+        setup: Setup::default(),
+        steps: Vec::new(),
+    };
+    let mut world = World::new(&story, RELEASE);
+    assert!(world.charge(Outcome::Declined, Network::Fine).is_ok());
+    let declined_at = world.node.ledger.audit_last_index();
+    world.node.wait(30 * 24 * node::HOUR_MS);
+    assert!(world.charge(Outcome::Succeeds, Network::Fine).is_ok());
+
+    let events = table::events_after(declined_at, &world.node.ledger, &node::invoice_id());
+    let kinds: Vec<&str> = events.iter().map(|event| event.kind.as_str()).collect();
+    assert_eq!(
+        kinds.join(", "),
+        "person_needed, charging, person_not_needed, payment, paid"
+    );
+    assert_eq!(events[0].reason, "application_silent");
+    assert_eq!(world.node.table.fault, None);
 }
 
 fn play(seed: u64) -> Played {

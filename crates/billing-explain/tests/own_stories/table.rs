@@ -17,14 +17,8 @@ pub struct Table {
 impl Table {
     /// Reads the new events of the invoice, and judges them.
     pub fn follow(&mut self, ledger: &Ledger, id: &InvoiceId) {
-        let (records, _) = ledger.audit(self.index + 1, usize::MAX);
+        let events = events_after(self.index, ledger, id);
         self.index = ledger.audit_last_index();
-        let current = ledger.event_invoice(id, None);
-        let events: Vec<v1::Event> = records
-            .iter()
-            .filter(|record| record.event_invoice().as_ref() == Some(id))
-            .map(|record| of_nodes::event(record, String::new(), id, current.as_ref()))
-            .collect();
         let before = self.row.clone();
         if let Some(last) = events.last() {
             self.row.clone_from(&last.current);
@@ -40,6 +34,17 @@ impl Table {
             .or_else(|| unnamed_entry(before.as_ref()?, row, &events));
         self.fault = self.fault.take().or(fault);
     }
+}
+
+/// Returns the invoice's events after the audit record at `index`.
+pub fn events_after(index: u64, ledger: &Ledger, id: &InvoiceId) -> Vec<v1::Event> {
+    let (records, _) = ledger.audit(index + 1, usize::MAX);
+    let current = ledger.event_invoice(id, None);
+    records
+        .iter()
+        .filter(|record| record.event_invoice().as_ref() == Some(id))
+        .map(|record| of_nodes::event(record, String::new(), id, current.as_ref()))
+        .collect()
 }
 
 fn stale_row(row: &v1::EventInvoice, ledger: &Ledger, id: &InvoiceId) -> Option<String> {
