@@ -211,6 +211,44 @@ async fn a_clerk_loads_a_chargeback_and_an_old_export_does_not_override_its_win(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_dry_run_is_refused_for_the_same_roles_as_the_real_run() -> Result<()> {
+    let shop = Shop::open().await?;
+    let roles = ["reader", "charger", "gate", "clerk"];
+    for role in roles {
+        let declined = ChargeOutcome::DeclinedForGood {
+            code: "expired_card".to_owned(),
+        };
+        shop.charge(role, declined).await?;
+        let statement = format!("invoice_id,reference,amount\n{role},bank-{role},10.00\n");
+        fs::write(shop.0.folder.path().join("bank.csv"), statement)?;
+        for (line, allowed) in [
+            ("invoice paid --file bank.csv".to_owned(), &roles[2..]),
+            (format!("invoice requeue {role} --reason new"), &roles[2..]),
+            (format!("invoice cancel {role} --reason void"), &roles[3..]),
+        ] {
+            for mode in ["--dry-run", "--yes"] {
+                let finished = shop.ctl(role, &format!("{line} {mode}"))?;
+                if allowed.contains(&role) {
+                    finished.expect(0, &[])?;
+                } else {
+                    finished.expect(2, &["needs the role"])?;
+                }
+            }
+        }
+    }
+
+    // A clerk may preview changes, but may record no payment at a provider as an entry.
+    let payment = v1::RecordEntryRequest::new("clerk", "pay_1", v1::EntryKind::Payment);
+    let mut preview = v1::PreviewChangeRequest::default();
+    preview.read.get_or_insert_default().invoice_ids = vec!["clerk".to_owned()];
+    preview.change = Some(v1::preview_change_request::Change::RecordEntry(payment));
+    let clerk = shop.0.client("clerk", false)?;
+    let refusal = clerk.preview_change(preview).await.err();
+    assert!(refusal.as_ref().is_some_and(is_denied), "{refusal:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_clerk_cannot_charge_and_causes_no_charge_that_an_operator_would_not() -> Result<()> {
     let shop = Shop::open().await?;
     let clerk = shop.0.client("clerk", false)?;

@@ -13,7 +13,8 @@ use super::caller::Caller;
 use super::commands::LedgerRequest;
 use super::failures::{disk_failed, out_of_bounds};
 
-/// Answers PreviewChange with the effect that a command would have. Changes nothing.
+/// Answers PreviewChange with the effect that a command would have. Changes nothing. Refuses a
+/// clerk's command that needs a stronger role, as the real call does.
 pub async fn preview_change(
     backend: &Backend,
     caller: &Caller,
@@ -22,6 +23,9 @@ pub async fn preview_change(
     let wanted = request.read.unwrap_or_default();
     let ids = balance::invoice_ids(&wanted).map_err(out_of_bounds)?;
     let command = command(request.change, &|| backend.draw_id()).map_err(out_of_bounds)?;
+    if let Some(name) = billing_rpc::stricter_name(&command) {
+        caller.permit(name)?;
+    }
     let mut command = caller.limit_checked_news(command);
     let read = backend.read(wanted.stale_ok, Ledger::clone).await?;
     let mut copy = read.value;

@@ -36,6 +36,7 @@ mod paid;
 mod payment_dates;
 mod rehearsal_check;
 mod retry;
+mod role;
 mod setup;
 mod signals;
 mod slips;

@@ -15,6 +15,7 @@ use billing_types::{Evidence, Reference};
 use super::{
     act, cancellation,
     context::{Context, call_each},
+    role,
     signals::Signals,
 };
 use crate::{
@@ -176,6 +177,7 @@ pub async fn run(
     }
     confirm(&mut context, selection, action, &changes)?;
     if selection.dry_run {
+        role::check_dry_run(context.cluster, action).await?;
         return report::print(&mut context, &changes, broken, true);
     }
     let mut signals = Signals::listen()?;

@@ -7,7 +7,6 @@ mod matching;
 mod news;
 mod period;
 mod report;
-mod role;
 mod search;
 
 use std::{
@@ -32,6 +31,7 @@ use self::{
 use super::{
     context::{Context, call_each},
     lines::{Input, Reporter, unreadable},
+    role,
 };
 use crate::{
     args::{ExportFile, Format},
@@ -89,7 +89,7 @@ pub async fn run(
     }
     let known = Known::read(context.cluster, &export.lines, period).await?;
     let caller = context.cluster.client().await?.identity().await?;
-    role::check(&caller, period.is_some(), known.has_later_news)?;
+    role::check_export(&caller, period.is_some(), known.has_later_news)?;
     if let Some(period) = period {
         let lacking = lacking_payments(context.cluster, &known, &export.lines, period).await?;
         period::check_payments(&name, &lacking)?;

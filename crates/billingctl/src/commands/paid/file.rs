@@ -25,6 +25,7 @@ use crate::{
         context::{Context, call_each},
         entry,
         lines::{Input, RefusedLine, Reporter, broken_json, unreadable},
+        role,
     },
     failure::{Exit, Problem, or_rejection},
     invoices::{Broken, read_payments},
@@ -173,6 +174,9 @@ pub async fn run(
     }
     if selection.dry_run {
         reporter.progress.finish();
+        if let Some(first) = payments.first() {
+            role::check_dry_run(cluster, Action::MarkPaid(&first.reference)).await?;
+        }
         return dry_run(context, &invoices, &payments, report).await;
     }
     let mark = |payment: Transfer| async move {

@@ -1,30 +1,63 @@
-//! Checks the caller's role before an export is loaded, so that a dry run promises nothing that the
-//! node would refuse, and a file is not recorded only in part. The node checks each call again.
+//! Checks the caller's role before a change of many invoices, so that a dry run promises nothing
+//! that the node would refuse. The node checks each call again.
 
 use billing_access::Role;
+use billing_client::Failure;
 use billing_proto::v1::GetIdentityResponse;
+use tonic::Code;
 
-use crate::failure::Problem;
+use super::bulk::Action;
+use crate::{cluster::Cluster, failure::Problem};
 
 const ASK_OPERATOR: &str = "nothing was recorded; ask an operator for the role that this needs";
 
-/// Refuses a caller that may not record the lines of an export, or, with `has_period`, may not end
-/// attempts. `has_later_news`: the cluster has finished its upgrade to the first release that takes
-/// a clerk's lines.
-pub fn check(
-    caller: &GetIdentityResponse,
-    has_period: bool,
-    has_later_news: bool,
-) -> Result<(), Problem> {
-    let has = |role: Role| caller.roles.iter().any(|name| name == role.as_str());
-    if !caller.roles_checked || has(Role::Operator) {
-        return Ok(());
-    }
+fn has_role(caller: &GetIdentityResponse, role: Role) -> bool {
+    caller.roles.iter().any(|name| name == role.as_str())
+}
+
+/// Returns a clause such as `ben has reader,clerk`.
+fn held_roles(caller: &GetIdentityResponse) -> String {
     let name = match caller.name.as_str() {
         "" => "a caller without a token",
         name => name,
     };
-    let held = format!("{name} has {}", caller.roles.join(","));
+    format!("{name} has {}", caller.roles.join(","))
+}
+
+/// Refuses the dry run of an action that the node would refuse for the caller's role.
+pub async fn check_dry_run(cluster: &Cluster, action: Action<'_>) -> Result<(), Problem> {
+    let caller = match cluster.client().await?.identity().await {
+        // A node from before the roles checks none.
+        Err(Failure::NotApplied(status)) if status.code() == Code::Unimplemented => return Ok(()),
+        answer => answer?,
+    };
+    let has = |role| has_role(&caller, role);
+    let (is_gate_enough, needed) = match action {
+        Action::Cancel(_) => (false, "clerk or operator"),
+        Action::Requeue(_) | Action::MarkPaid(_) => (true, "clerk, operator or gate"),
+    };
+    // The node takes these changes from a gate only with a token or a certificate.
+    let may_as_gate = is_gate_enough && has(Role::Gate) && !caller.name.is_empty();
+    if !caller.roles_checked || has(Role::Operator) || has(Role::Clerk) || may_as_gate {
+        return Ok(());
+    }
+    let what = format!("this needs the role {needed}; {}", held_roles(&caller));
+    Err(Problem::failed(what, ASK_OPERATOR))
+}
+
+/// Refuses a caller that may not record the lines of an export, or, with `has_period`, may not end
+/// attempts. `has_later_news`: the cluster has finished its upgrade to the first release that takes
+/// a clerk's lines.
+pub fn check_export(
+    caller: &GetIdentityResponse,
+    has_period: bool,
+    has_later_news: bool,
+) -> Result<(), Problem> {
+    let has = |role| has_role(caller, role);
+    if !caller.roles_checked || has(Role::Operator) {
+        return Ok(());
+    }
+    let held = held_roles(caller);
     let may_charge = has(Role::Charger) || (has(Role::Worker) && has(Role::Gate));
     if !may_charge && !has(Role::Clerk) {
         let what = format!("this needs the role clerk, operator or charger; {held}");
@@ -69,7 +102,7 @@ mod tests {
                 roles: roles.split(',').map(str::to_owned).collect(),
                 roles_checked: true,
             };
-            let checked = check(&caller, has_period, has_later_news).map_err(Problem::what);
+            let checked = check_export(&caller, has_period, has_later_news).map_err(Problem::what);
             match (checked, refusal) {
                 (Ok(()), None) => {}
                 (Err(what), Some(words)) if what.contains(words) => {}
