@@ -135,6 +135,7 @@ async fn an_outage_is_shown_with_the_providers_name_as_text_until_a_probe_succee
     for node in 1..=3 {
         let page = expect(cluster, node, ALL_IS_WELL, &["ok withheld"]).await?;
         assert!(!page.contains("Charging needs attention"));
+        assert!(page.contains(" invoices have an unknown outcome"), "{page}");
     }
     Ok(())
 }

@@ -9,12 +9,13 @@ use billing_explain::collection::{
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::journal::dispute_amount;
 use billing_explain::text::{clean, customer_name, date, grouped, time};
-use billing_proto::v1::{CollectionGroup, PersonReason};
+use billing_proto::v1::{CollectionGroup, InvoiceStatus, PersonReason};
 use maud::{Markup, html};
 use tonic::Status;
 
 use super::charging::has_trouble;
 use super::parts::empty;
+use crate::api::count;
 use crate::needs::Needs;
 use crate::selection::ANY_REASON;
 use crate::visit::{Visit, invoice_url, url};
@@ -68,7 +69,7 @@ pub async fn card(visit: &Visit<'_>, read: &Result<Needs, Status>) -> Result<Mar
             },
             Ok(needs) if needs.groups.is_empty() => {
                 @if needs.findings.is_empty() && !has_trouble(&needs.charging) {
-                    p #no-work .card { "Nothing needs a person." }
+                    p #no-work .card { (no_work(count(&visit.node, InvoiceStatus::InDoubt))) }
                 }
             },
             Ok(Needs { groups, .. }) => section #needs .card {
@@ -91,6 +92,17 @@ pub async fn card(visit: &Visit<'_>, read: &Result<Needs, Status>) -> Result<Mar
         }
         @if let Ok(needs) = read { (findings_card(&needs.findings)) }
     })
+}
+
+/// Says that no invoice is listed. Unknown outcomes are listed only once their look-up is overdue,
+/// which can take days, so the sentence has their number.
+fn no_work(in_doubt: u64) -> String {
+    let invoices = match in_doubt {
+        0 => return "Nothing needs a person.".to_owned(),
+        1 => "1 invoice has".to_owned(),
+        many => format!("{} invoices have", grouped(many)),
+    };
+    format!("Nothing needs a person yet, but {invoices} an unknown outcome.")
 }
 
 /// Renders the findings that no invoice shows, or nothing if there are none.

@@ -245,7 +245,7 @@ fn charges(status: &v1::GetStatusResponse) -> Check {
     if !status.charges_allowed {
         found.warn(
             "charges are not allowed since a bootstrap or restore",
-            "record the payments that the ledger lacks, if any; then, or if this cluster serves only leases: billingctl cluster allow-charges --help",
+            "record the payments that the ledger lacks, and after a restore the transfers, cancellations and all else that was recorded by hand; the steps, also for a new cluster: billingctl cluster allow-charges --help",
         );
     }
     for provider in &status.paused_providers {

@@ -105,7 +105,8 @@ groups:
         annotations:
           summary: The cluster refuses all charges since its restore or bootstrap.
           description: >-
-            Record the provider's payments that the ledger lacks, and then allow charges.
+            Record the provider's payments that the ledger lacks, and after a restore also the
+            transfers, cancellations and all else that was recorded by hand. Then allow charges.
             `billingctl cluster allow-charges --help` has the steps.
           runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdchargesnotallowed
 
