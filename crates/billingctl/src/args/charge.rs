@@ -35,7 +35,7 @@ Example:
 
 #[derive(Debug, Subcommand)]
 pub enum Charge {
-    Run(Run),
+    Run(Box<Run>),
     /// List the charges whose outcome is not known yet: CHARGING, IN_DOUBT, WAITING and REVIEW.
     ///
     /// The flags select some of these statuses. For each invoice in REVIEW the column NEXT shows

@@ -66,7 +66,7 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
             let empty = "no such charge.";
             return context.list("invoices", empty, limit, rows).await;
         }
-        Verb::Run(run) => return super::hold::charge::run(context, run).await,
+        Verb::Run(run) => return super::hold::charge::run(context, *run).await,
         Verb::Resolve(resolve) => {
             check_tls_key(&context)?;
             if let Some(path) = &resolve.file {
