@@ -55,6 +55,8 @@ pub(crate) struct Inner {
     pub finding_ledger: tokio::sync::Mutex<()>,
     pub lanes: Lanes,
     pub copies: Copies,
+    /// For the own charges that name none. May be empty.
+    pub provider: String,
 }
 
 impl Client {
@@ -96,6 +98,7 @@ pub struct ClientBuilder {
     endpoints: Vec<String>,
     ledger: LedgerName,
     one_ledger: bool,
+    provider: String,
     credentials: Credentials,
     env: Env,
     drift: f64,
@@ -112,6 +115,7 @@ impl Default for ClientBuilder {
             endpoints: Vec::new(),
             ledger: LedgerName::default(),
             one_ledger: false,
+            provider: String::new(),
             credentials: Credentials::default(),
             env: Env::real(),
             drift: DRIFT_DEFAULT,
@@ -146,6 +150,13 @@ impl ClientBuilder {
     #[must_use]
     pub fn ledger(mut self, name: &str) -> Self {
         self.ledger = LedgerName::of_setting(name);
+        self
+    }
+
+    /// Names the payment provider of each own charge that has no [`crate::OwnCharge::provider`].
+    #[must_use]
+    pub fn provider(mut self, name: &str) -> Self {
+        name.clone_into(&mut self.provider);
         self
     }
 
@@ -300,6 +311,7 @@ impl ClientBuilder {
             finding_ledger: tokio::sync::Mutex::default(),
             lanes: Lanes::default(),
             copies: Copies::default(),
+            provider: self.provider,
         };
         Ok(Client {
             inner: Arc::new(inner),

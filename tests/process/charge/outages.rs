@@ -3,7 +3,7 @@
 
 use anyhow::{Context, Result, ensure};
 use billing_client::v1::ChargeReason;
-use billing_client::{ChargeError, ChargeOutcome, ChargeResult, Failure, OwnCharge};
+use billing_client::{ChargeError, ChargeOutcome, ChargeResult, Client, Failure, OwnCharge};
 use billing_testkit::harness::Cluster;
 use billing_testkit::harness::scrape::value;
 use billing_testkit::harness::steps::billingctl;
@@ -164,6 +164,19 @@ async fn an_operator_pauses_a_provider_by_the_name_that_the_application_states()
     ensure!(paused.message.contains("fraud"), "{paused:?}");
     let other = call(cluster, "debit", "bank", charged("debit")).await?;
     ensure!(other.is_paid(), "{other:?}");
+
+    // The client's setting holds unless the charge names another provider.
+    let builder = Client::builder().endpoints(cluster.client.endpoints());
+    let client = builder.provider("cards").build()?;
+    let charge = OwnCharge::new("set", 4_900, "EUR", "cus-1");
+    for (charge, reason) in [
+        (charge.clone(), ChargeReason::Paused),
+        (charge.provider("bank"), ChargeReason::Paid),
+    ] {
+        let send = |_| async { Ok(charged("set")) };
+        let result = client.charge_once(&charge, "app/1", send).await?;
+        assert_eq!(result.state.reason(), reason);
+    }
 
     ctl(&test, "cluster resume-provider cards --reason over", 0, &[])?;
     let resumed = call(cluster, "inv", "cards", charged("inv")).await?;

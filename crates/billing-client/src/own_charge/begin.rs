@@ -51,6 +51,9 @@ impl Client {
         open.limits.waits_for_room = true;
         let mut request = charge.request.clone();
         request.holder = holder.to_owned();
+        if request.provider.is_empty() {
+            request.provider.clone_from(&self.inner.provider);
+        }
         request.request_id = self.inner.env.random.id().to_vec();
         let mut unanswered = UnansweredBegin {
             client: self.clone(),

@@ -59,8 +59,8 @@ impl OwnCharge {
     }
 
     /// Names the payment provider, in up to 64 characters without spaces. After ten unknown outcomes
-    /// in a row there, calls get `Paused` until a probe has got an answer. Default: no outage is
-    /// noticed.
+    /// in a row there, calls get `Paused` until a probe has got an answer. Default: the
+    /// client's [`crate::ClientBuilder::provider`]. Without a name, no outage is noticed.
     pub fn provider(mut self, name: &str) -> Self {
         name.clone_into(&mut self.request.provider);
         self
