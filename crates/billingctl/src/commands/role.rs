@@ -6,7 +6,6 @@ use billing_client::Failure;
 use billing_proto::v1::GetIdentityResponse;
 use tonic::Code;
 
-use super::bulk::Action;
 use crate::{cluster::Cluster, failure::Problem};
 
 const ASK_OPERATOR: &str = "nothing was recorded; ask an operator for the role that this needs";
@@ -24,17 +23,24 @@ fn held_roles(caller: &GetIdentityResponse) -> String {
     format!("{name} has {}", caller.roles.join(","))
 }
 
-/// Refuses the dry run of an action that the node would refuse for the caller's role.
-pub async fn check_dry_run(cluster: &Cluster, action: Action<'_>) -> Result<(), Problem> {
+/// The least role that a change of invoices needs. A clerk and an operator may make each.
+#[derive(Clone, Copy)]
+pub enum Needed {
+    Clerk,
+    Gate,
+}
+
+/// Refuses the dry run of a change that the node would refuse for the caller's role.
+pub async fn check_dry_run(cluster: &Cluster, needed: Needed) -> Result<(), Problem> {
     let caller = match cluster.client().await?.identity().await {
         // A node from before the roles checks none.
         Err(Failure::NotApplied(status)) if status.code() == Code::Unimplemented => return Ok(()),
         answer => answer?,
     };
     let has = |role| has_role(&caller, role);
-    let (is_gate_enough, needed) = match action {
-        Action::Cancel(_) => (false, "clerk or operator"),
-        Action::Requeue(_) | Action::MarkPaid(_) => (true, "clerk, operator or gate"),
+    let (is_gate_enough, needed) = match needed {
+        Needed::Clerk => (false, "clerk or operator"),
+        Needed::Gate => (true, "clerk, operator or gate"),
     };
     // The node takes these changes from a gate only with a token or a certificate.
     let may_as_gate = is_gate_enough && has(Role::Gate) && !caller.name.is_empty();

@@ -177,7 +177,11 @@ pub async fn run(
     }
     confirm(&mut context, selection, action, &changes)?;
     if selection.dry_run {
-        role::check_dry_run(context.cluster, action).await?;
+        let needed = match action {
+            Action::Cancel(_) => role::Needed::Clerk,
+            Action::Requeue(_) | Action::MarkPaid(_) => role::Needed::Gate,
+        };
+        role::check_dry_run(context.cluster, needed).await?;
         return report::print(&mut context, &changes, broken, true);
     }
     let mut signals = Signals::listen()?;

@@ -174,8 +174,8 @@ pub async fn run(
     }
     if selection.dry_run {
         reporter.progress.finish();
-        if let Some(first) = payments.first() {
-            role::check_dry_run(cluster, Action::MarkPaid(&first.reference)).await?;
+        if !payments.is_empty() {
+            role::check_dry_run(cluster, role::Needed::Gate).await?;
         }
         return dry_run(context, &invoices, &payments, report).await;
     }
