@@ -65,7 +65,7 @@ class Guide(Charging):
 
     def add_invoice(self, invoice_id: str) -> None:
         with self.db:
-            self.db.execute("INSERT INTO invoices VALUES (?, 4900, 4900, 0)", [invoice_id])
+            self.db.execute("INSERT INTO invoices VALUES (?, 4900, 4900, 0, 0)", [invoice_id])
 
     def due_and_paid(self) -> Any:
         query = "SELECT due_minor, paid_minor FROM invoices WHERE id = ?"
@@ -118,6 +118,31 @@ class Guide(Charging):
             ("p2", "payment", 2500),
         ]
         self.assertCountEqual(self.db.execute(query, [self.name]).fetchall(), books)
+
+    def test_a_transfer_that_only_the_tables_have_is_not_charged(self) -> None:
+        job = """
+settings = dict(currency="EUR", customer_id="cus")
+def send(permission):
+    sys.exit("the customer is charged")
+for _ in range(2):
+    assert not charge({name!r}, send, **settings).is_paid
+    update_tables(0)
+"""
+        name = self.name
+        for due_minor in 2900, 0:
+            self.name = f"{name}-{due_minor}"
+            self.add_invoice(self.name)
+            with self.db:
+                query = "UPDATE invoices SET due_minor = ? WHERE id = ?"
+                self.db.execute(query, [due_minor, self.name])
+            self.assertEqual(self.start(job.format(name=self.name)).wait(PATIENCE), 0)
+            self.assertEqual(self.due_and_paid(), (due_minor, 0))
+
+            bank = f"bank-{due_minor}"
+            paid = 4900 - due_minor
+            self.other.record_own_transfer(self.name, id=bank, amount_minor=paid, currency="EUR")
+            self.assertEqual(self.start("update_tables(0)").wait(PATIENCE), 0)
+            self.assertEqual(self.due_and_paid(), (due_minor, paid))
 
     def test_a_gone_cursor_leaves_the_tables_alone_until_a_person_begins_again(self) -> None:
         self.add_invoice(self.name)
