@@ -120,7 +120,7 @@ pub fn doubt_clause(doubt: EntryDoubt, entry: &str) -> Option<String> {
             "may have been reversed, and the provider's news cannot tell"
         }
         EntryDoubt::OfStruckPayment => "has taken money back under the id of a voided payment",
-        EntryDoubt::MayRepeatNews => "was typed by a person, and the provider reports the same sum",
+        EntryDoubt::MayRepeatNews => "was typed by a person, and the provider may report the same",
         EntryDoubt::Unspecified | EntryDoubt::AttemptNotOpen | EntryDoubt::OtherSum => return None,
     };
     Some(format!("{entry} {why}"))

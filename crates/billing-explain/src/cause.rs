@@ -35,7 +35,7 @@ pub enum Cause {
     UnclearReversal,
     /// The return or the refund is of a payment that a person has struck.
     OfStruckPayment,
-    /// A person has typed the return or the refund, and the provider reports the same sum.
+    /// A person has typed the return or the refund, and the provider may report the same.
     MayRepeatNews,
     /// News has the reference of an attempt that the ledger lacks, with its whole invoice.
     NewsOfLostAttempt,

@@ -120,15 +120,12 @@ pub(crate) fn need(
                 .to_owned()
         }
         (PersonReason::MoneyReturned, Audience::Clerk) => {
-            let step = "First look at your provider, which may present a debit again by itself. If \
-                        you have won the dispute, say that the return is reversed. If your provider \
-                        is collecting or has collected money that does not count here, mark that \
-                        payment as still running, and read the new advice. Otherwise retry only if \
-                        the amount is still owed, and the customer agrees.";
-            match doubled_return(state) {
-                Some(doubt) => format!("Note that {doubt}. {step}"),
-                None => step.to_owned(),
-            }
+            "First look at your provider, which may present a debit again by itself. If you \
+             have won the dispute, say that the return is reversed. If your provider is \
+             collecting or has collected money that does not count here, mark that payment as \
+             still running, and read the new advice. Otherwise retry only if the amount is still \
+             owed, and the customer agrees."
+                .to_owned()
         }
         (PersonReason::Stalled, Audience::Clerk) if state.is_stalled_without_charge() => {
             let lead = if state.reason.is_empty() {
@@ -258,34 +255,9 @@ pub(crate) fn operator_steps(state: &InvoiceFacts, reason: PersonReason) -> Opti
         PersonReason::Stalled if !state.is_leased => return Some(stalled(state)),
         _ => return None,
     };
-    let doubt = doubled_return(state).filter(|_| reason == PersonReason::MoneyReturned);
     Some(Advice {
-        background: background.map(|background| match doubt {
-            Some(doubt) => format!("{doubt}; {background}"),
-            None => background.to_owned(),
-        }),
+        background: background.map(str::to_owned),
         choices,
-    })
-}
-
-/// Warns of a typed return beside a reported one of the same payment, in lower case and without a
-/// full stop. The ledger asks only about equal amounts. So a typed 30 and a reported 35 leave 65
-/// open, although they may be one return with a typing error or a fee.
-fn doubled_return(state: &InvoiceFacts) -> Option<String> {
-    let returns = || {
-        let all = state.money_back();
-        all.filter(|back| back.kind == EntryKind::Dispute)
-    };
-    returns().filter(|back| back.is_typed).find_map(|typed| {
-        let reported = returns().find(|other| {
-            !other.is_typed && other.payment == typed.payment && other.amount != typed.amount
-        })?;
-        Some(format!(
-            "a person has typed the return {}, and the provider has reported {}; both count, so if \
-             the provider shows only one return, undo the typed one before any retry",
-            in_quotes(typed.id.as_str()),
-            in_quotes(reported.id.as_str())
-        ))
     })
 }
 

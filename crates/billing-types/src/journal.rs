@@ -275,7 +275,7 @@ pub enum Doubt {
     UnclearReversal,
     /// The return or the refund is of a payment that a person has struck.
     OfStruckPayment,
-    /// A person has typed the return or the refund, and the provider shows one of the same amount.
+    /// A person has typed the return or the refund, and the provider shows one that may be the same.
     MayRepeatNews,
 }
 

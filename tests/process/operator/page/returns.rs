@@ -126,18 +126,8 @@ async fn a_clerks_return_counts_once_and_can_be_reversed() -> Result<()> {
     assert_eq!(desk.open("inv-0").await?, (InvoiceStatus::Paid, 0));
 
     // The provider has another id for the return, and perhaps another amount.
-    for (nth, reported_minor, words) in [
-        (
-            1,
-            3_000,
-            "It needs a decision: \"typed\" was typed by a person",
-        ),
-        (
-            2,
-            3_500,
-            "if the provider shows only one return, undo the typed",
-        ),
-    ] {
+    let words = "It needs a decision: \"typed\" was typed by a person";
+    for (nth, reported_minor) in [(1, 3_000), (2, 3_500)] {
         let id = format!("inv-{nth}");
         let payment = format!("pay_{nth}");
         let fields = format!("payment={payment}&amount=30.00&reference=typed&date=2026-01-15");

@@ -174,7 +174,7 @@ impl Ledger {
     ///
     /// - Money that has gone back under a struck id would otherwise be dropped. That id may be a
     ///   second one of a payment that counts.
-    /// - A typed return or refund and the provider's news of the same amount may be one.
+    /// - A typed return or refund and the provider's news may be one: see [`typed_twin`].
     /// - A reversal whose id has no entry may be about this one.
     pub(crate) fn doubt_money_back(&mut self, invoice: &mut InvoiceHandle, id: &Reference) {
         if !self.has(Addition::LaterNews) || !invoice.has_own_charges() {
@@ -232,11 +232,20 @@ fn twins(account: &Account, kind: BackKind, amount: AmountMinor) -> impl Iterato
     })
 }
 
-/// Returns the typed one of this entry and an equal one, if the other is the provider's.
+/// Returns the typed one of this entry and its twin, if the other is the provider's. A twin has the
+/// same amount, or is another return of the same payment.
+///
+/// For example, a clerk types a return of 30, and the provider reports it as 35. Without a question,
+/// a retry would charge both.
 fn typed_twin<'a>(account: &'a Account, line: &'a Line) -> Option<&'a Line> {
     let kind = BackKind::of_line(line).filter(|_| line.counts)?;
     let is_typed = line.is_typed(account);
+    let returns = account
+        .book
+        .counted()
+        .filter(|other| line.is_dispute() && other.kind() == line.kind());
     let twin = twins(account, kind, line.posting.amount?)
+        .chain(returns)
         .filter(|twin| twin.is_typed(account) != is_typed)
         // Each of two typed refunds may have its own news.
         .min_by_key(|twin| account.question_about(twin.id()).is_some())?;
