@@ -222,6 +222,7 @@ fn parse(cursor: &str) -> Result<(u64, &str), OutOfBounds> {
 }
 
 fn other_history() -> Status {
-    let why = "the cursor is from before a restore, or of another cluster";
+    let why = "the cursor is from before a restore, or of another cluster. Finish the steps of a \
+               restore first, because until then the ledger lacks the newest payments";
     status::cursor_gone(format!("{why}. {BEGIN_AGAIN}"))
 }
