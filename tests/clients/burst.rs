@@ -60,8 +60,8 @@ impl Burst {
     }
 }
 
-/// Fails unless the provider has charged each invoice what is `owed`, the ledger agrees, and no
-/// invoice needs a person.
+/// Fails unless the provider has charged each customer the amount in `owed`, the ledger agrees, and
+/// the ledger lists no invoice for a person.
 pub async fn judge_each(
     ids: Vec<String>,
     owed: &[i64],

@@ -1,5 +1,5 @@
-//! What people read about an application whose calls of Begin stay refused: the value that it
-//! states, the one that billingd has, and how to bring them together.
+//! Tells a clerk or an operator why the ledger keeps refusing an application's Begin. The advice names
+//! the application's value and the ledger's value, and says how to correct the wrong one.
 
 use billing_proto::v1::refused_begin::Stated;
 use billing_proto::v1::{self, PersonReason};

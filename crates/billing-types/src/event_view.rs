@@ -21,7 +21,7 @@ pub struct EventInvoiceView {
     pub balance: Balance,
     /// The need that the audit log has announced. A need that it lacks could end without an event.
     pub need: Option<PersonReason>,
-    /// The oldest first, also those that do not count.
+    /// The oldest first. The ledger includes the entries that count in no sum, such as struck payments.
     pub entries: Vec<EventEntryView>,
 }
 

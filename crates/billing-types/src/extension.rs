@@ -270,7 +270,7 @@ extension! {
         drawn_name: u64 = 11, since 7;
         /// The sources whose `billing.toml` has the query `payments`.
         sources_with_payments: Vec<SourceId> = 12, since 7;
-        /// The time of the newest Begin of an own charge, whatever its answer was.
+        /// When an application has last called Begin, even if the ledger gave it no permission.
         last_begin_at: WallTime = 20, since 8;
     }
 }

@@ -1,4 +1,5 @@
-//! An application learns from events what has happened to its invoices, whoever has done it.
+//! An application learns from events how its own calls, its provider and a clerk have changed its
+//! invoices.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -22,7 +22,7 @@ use crate::rule;
 
 /// Above this number of names, the further ones count as one provider.
 pub const PROVIDERS_MAX: usize = 64;
-/// At that bound, a new name replaces those that have had no call for this long.
+/// At that bound, the node forgets each provider that no application has named for this long.
 const NAME_KEPT_MS: u64 = DAY_MS;
 /// At this number of unreported permissions, the older half is forgotten. Their reports then do not
 /// count.
