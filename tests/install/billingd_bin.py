@@ -151,6 +151,8 @@ def check_wheel(developer: Developer, name: str) -> None:
     developer.expect_programs("venv/bin")
     (licences,) = developer.folder.glob("venv/lib/*/site-packages/billingd_bin-*/licenses")
     expect_licences(licences, name)
+    error = developer.run("venv/bin/billingctl", "dev", fails=True)
+    expect("add --nodes-only" in error, f"without the Stripe worker, billingctl says {error}")
     developer.expect_python_charge()
     print(f"ok {name}: the wheel has both commands, and the README's Python example charges")
 

@@ -10,6 +10,7 @@ With `pytest_plugins = ["billingd.testing"]` in `conftest.py`, a test can ask fo
 import importlib.metadata
 import json
 import os
+import platform
 import shutil
 import subprocess
 import tempfile
@@ -42,9 +43,9 @@ _FLAGS = (
 )
 _HOW_TO_GET_IT = (
     "Get billingd-bin's wheel for your platform from a release of billingd, or from "
-    "`make billingd-bin` in a clone. Run `pip install ./billingd_bin-VERSION-*.whl` in this "
-    "environment, also in CI. Or set BILLINGD_PROGRAM to the path of billingd. "
-    "See docs/clients/testing.md."
+    "`make billingd-bin` in a clone. "
+    f"Run `pip install ./billingd_bin-VERSION-*{platform.machine()}.whl` in this environment, "
+    "also in CI. Or set BILLINGD_PROGRAM to the path of billingd. See docs/clients/testing.md."
 )
 
 

@@ -6,6 +6,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// The programs of the package `billingd-bin`.
+const IN_BILLINGD_BIN: [&str; 2] = ["billingd", "billingctl"];
+
 /// Programs that are neither beside the running one nor on `PATH`.
 #[derive(Debug)]
 pub struct MissingPrograms {
@@ -33,6 +36,19 @@ pub fn find_programs<const N: usize>(names: [&str; N]) -> Result<[PathBuf; N], M
     if missing.is_empty() {
         return Ok(found);
     }
+    let installed = crate::read_small_text(&beside.with_file_name(".crates.toml"));
+    Err(MissingPrograms {
+        what: format!(
+            "cannot find {} in {} or on PATH",
+            missing.join(", "),
+            beside.display()
+        ),
+        next: how_to_install(&missing, &installed.unwrap_or_default()),
+    })
+}
+
+/// `installed` is the list of the programs that `cargo install` has put beside the running one.
+fn how_to_install(missing: &[&str], installed: &str) -> String {
     let packages = missing
         .iter()
         .map(|name| match *name {
@@ -41,23 +57,18 @@ pub fn find_programs<const N: usize>(names: [&str; N]) -> Result<[PathBuf; N], M
         })
         .collect::<Vec<_>>()
         .join(" ");
-    let installed = crate::read_small_text(&beside.with_file_name(".crates.toml"));
-    Err(MissingPrograms {
-        what: format!(
-            "cannot find {} in {} or on PATH",
-            missing.join(", "),
-            beside.display()
-        ),
-        next: match git_source(&installed.unwrap_or_default()) {
-            Some((url, commit)) => {
-                format!("cargo install --locked --git {url} --rev {commit} {packages}")
-            }
-            None => format!(
-                "keep all programs of the archive in one folder; or run `make debug` in a clone; or \
-                 `cargo install --locked --git URL {packages}`, with the URL of billingd's repository"
-            ),
-        },
-    })
+    if let Some((url, commit)) = git_source(installed) {
+        return format!("cargo install --locked --git {url} --rev {commit} {packages}");
+    }
+    let ready_made = if missing.iter().all(|name| IN_BILLINGD_BIN.contains(name)) {
+        "install billingd-bin's file from a release with pip or npm"
+    } else {
+        "keep all programs of a release's Linux archive in one folder"
+    };
+    format!(
+        "{ready_made}; or run `make debug` in a clone; or \
+         `cargo install --locked --git URL {packages}`, with the URL of billingd's repository"
+    )
 }
 
 fn is_program(file: &Path) -> bool {
@@ -81,6 +92,12 @@ fn git_source(installed: &str) -> Option<(&str, &str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn billingd_bin_is_advised_only_if_it_has_the_missing_programs() {
+        assert!(how_to_install(&["billingd"], "").contains("billingd-bin"));
+        assert!(!how_to_install(&["billingd", "billing-worker"], "").contains("billingd-bin"));
+    }
 
     #[test]
     fn a_url_with_a_token_is_not_shown() {

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use billing_env::Env;
+use billing_env::{Env, MissingPrograms};
 use tokio::process::Command;
 
 use super::{
@@ -73,7 +73,8 @@ impl Programs {
         }
         let key = test_key(args.provider_url.is_none())?;
         let names = ["billingd", "billing-worker", "billing-sandbox"];
-        let [node, worker, sandbox] = billing_env::find_programs(names)?;
+        let [node, worker, sandbox] =
+            billing_env::find_programs(names).map_err(advise_nodes_only)?;
         Ok(Programs {
             node,
             worker,
@@ -163,6 +164,18 @@ impl Programs {
         }
         command
     }
+}
+
+/// Adds the advice of `--nodes-only` if that would work, as it does with the package `billingd-bin`.
+fn advise_nodes_only(missing: MissingPrograms) -> Problem {
+    if billing_env::find_programs(["billingd"]).is_err() {
+        return missing.into();
+    }
+    let next = missing.next;
+    Problem::failed(
+        missing.what,
+        format!("add --nodes-only, or for the Stripe worker: {next}"),
+    )
 }
 
 /// Inherits no setting but the log filters. One could name a real cluster, or a database in which
