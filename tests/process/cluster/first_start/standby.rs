@@ -28,7 +28,7 @@ async fn a_backup_replaces_newer_data_only_on_request_and_the_standby_joins_agai
          2$ billingd-first-start join --cluster $NETWORK.1:7101 => 9 => move the folder aside
          2$ mv $ROOT/var/lib/billingd $ROOT/var/lib/billingd-old => 0
          2$ billingd-first-start join --cluster $NETWORK.1:7101 => 0
-         desk$ billingctl doctor => 0 => standby  node 2 is"
+         desk$ billingctl doctor => 0 => standby   node 2 is"
     ))
 }
 
