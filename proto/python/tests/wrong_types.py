@@ -15,6 +15,7 @@ from uuid import UUID, uuid4
 import billingd
 from billingd import Charged, ChargeReason, Declined, Failed, NotSent, Pending, Refunded, Returned
 from billingd._channels import Channels
+from billingd._charge import finish_reports
 from billingd._runtime import now
 from charging import DEBT, Charging, at_first, network, returning
 from support import ENDPOINTS, PATIENCE
@@ -50,9 +51,11 @@ class Arguments(Charging):
             mock.patch.object(Channels, "send", side_effect=Sent) as send,
             mock.patch("os.urandom", bytes),
             mock.patch("billingd._charge.Charge._take_back"),
-            self.assertRaises(Sent),
         ):
-            call()
+            self.assertRaises(Sent, call)
+            # A charge's thread outlasts its call, so we wait for it. Once these mocks end, it
+            # would send a GiveBack, and the next call's mock would record that first.
+            finish_reports()
         return bytes(send.call_args_list[0].args[2])
 
     def check(self, function: Callable[..., object], right: dict[str, Any], **takes: str) -> None:
