@@ -9,15 +9,20 @@
 // breaks subclasses and mocks.
 "use strict";
 
-const { join } = require("node:path");
-const ts = require("typescript");
+const { resolve } = require("node:path");
+const ts = require("typescript/ast");
+const { API, ModuleKind, SymbolFlags } = require("typescript/sync");
+
+/** @import { Symbol as TypeScriptSymbol, Type } from "typescript/sync" */
 
 const MODULES = { billingd: "index.d.ts", "billingd/testing": "testing.d.ts" };
 
 const folder = process.argv[2] ?? ".";
-const files = Object.values(MODULES).map((file) => join(folder, file));
-const program = ts.createProgram(files, { noLib: true, types: [], module: ts.ModuleKind.Node16 });
-const checker = program.getTypeChecker();
+const files = Object.values(MODULES).map((file) => resolve(folder, file));
+// The compiler runs in a child process, which ends with this script.
+using api = new API();
+const program = api.createProgram(files, { noLib: true, types: [], module: ModuleKind.NodeNext });
+const { checker } = program.getProject();
 
 /**
  * @param {string} subject
@@ -33,6 +38,18 @@ function print(subject, fact) {
  */
 function textOf(node) {
   return node.getText().replace(/\s+/g, " ");
+}
+
+/**
+ * Fetches the declarations of a symbol from the compiler's process.
+ * @param {TypeScriptSymbol} symbol
+ */
+function declarationsOf(symbol) {
+  return symbol.declarations.map((handle) => {
+    const declaration = handle.resolve();
+    if (!declaration) throw new Error(`a declaration of ${symbol.name} is missing`);
+    return declaration;
+  });
 }
 
 /**
@@ -93,40 +110,40 @@ function printPromisedBases(subject, { type }) {
 /**
  * Prints the members of a type, with those that it inherits.
  * @param {string} subject
- * @param {ts.Type} type
+ * @param {Type} type
  */
 function printMembers(subject, type) {
   for (const member of checker.getPropertiesOfType(type)) {
     const name = `${subject}.${member.name}`;
-    for (const declaration of member.declarations ?? []) {
+    for (const declaration of declarationsOf(member)) {
       const flags = ts.getCombinedModifierFlags(declaration);
       if (flags & ts.ModifierFlags.NonPublicAccessibilityModifier) continue;
-      if (ts.isFunctionLike(declaration)) {
+      if (ts.isSignatureDeclaration(declaration)) {
         printSignature(name, declaration);
-      } else if (ts.isPropertySignature(declaration) || ts.isPropertyDeclaration(declaration)) {
+      } else if (ts.isPropertySignatureDeclaration(declaration) || ts.isPropertyDeclaration(declaration)) {
         print(name, `is ${outline(name, declaration.type)}`);
         if (!(flags & ts.ModifierFlags.Readonly)) print(name, "writable");
       }
-      print(name, member.flags & ts.SymbolFlags.Optional ? "optional" : "always present");
+      print(name, member.flags & SymbolFlags.Optional ? "optional" : "always present");
     }
   }
 }
 
 /**
  * @param {string} subject
- * @param {ts.Type} type
+ * @param {Type} type
  */
 function printInterface(subject, type) {
   printMembers(subject, type);
   const required = checker
     .getPropertiesOfType(type)
-    .filter((member) => !(member.flags & ts.SymbolFlags.Optional))
+    .filter((member) => !(member.flags & SymbolFlags.Optional))
     .map((member) => member.name);
   print(subject, `requires the members (${required.sort().join(", ")})`);
 }
 
 /**
- * @param {ts.Symbol} symbol
+ * @param {TypeScriptSymbol} symbol
  * @param {ts.ClassDeclaration} declaration
  */
 function printClass(symbol, declaration) {
@@ -145,10 +162,10 @@ function printClass(symbol, declaration) {
   printMembers(`static ${name}`, checker.getTypeOfSymbol(symbol));
 }
 
-/** @param {ts.Symbol} symbol */
+/** @param {TypeScriptSymbol} symbol */
 function printExport(symbol) {
   const { name } = symbol;
-  for (const declaration of symbol.declarations ?? []) {
+  for (const declaration of declarationsOf(symbol)) {
     if (ts.isFunctionDeclaration(declaration)) {
       printSignature(`${name}()`, declaration);
       printPromisedBases(`${name}()`, declaration);
@@ -165,7 +182,7 @@ function printExport(symbol) {
 }
 
 for (const [name, file] of Object.entries(MODULES)) {
-  const source = program.getSourceFile(join(folder, file));
+  const source = program.getSourceFile(resolve(folder, file));
   const declared = source && checker.getSymbolAtLocation(source);
   if (!declared) throw new Error(`${folder} has no module ${file}`);
   for (const symbol of checker.getExportsOfModule(declared)) {

@@ -89,4 +89,6 @@ class CopyBudget {
   }
 }
 
-module.exports = { COPY_AFTER_SILENCE_MS, CopyBudget };
+// TypeScript takes a class for a type only if it is exported in this form.
+exports.COPY_AFTER_SILENCE_MS = COPY_AFTER_SILENCE_MS;
+exports.CopyBudget = CopyBudget;

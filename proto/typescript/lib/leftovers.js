@@ -23,7 +23,7 @@ const WORK_MAX = 10_000;
 // The codes with which an HTTP library or a socket says that it has closed a slow request.
 const NETWORK_TIME_OUT = /^(ETIMEDOUT|ESOCKETTIMEDOUT|ECONNABORTED|UND_ERR_\w+_TIMEOUT)$/;
 
-/** @type {AsyncLocalStorage<Watch>} */
+/** @type {import("node:async_hooks").AsyncLocalStorage<Watch>} */
 const currentWatch = new AsyncLocalStorage();
 /** @type {WeakMap<object, Watch>} */
 const watchOf = new WeakMap();

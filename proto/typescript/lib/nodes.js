@@ -258,4 +258,5 @@ class Nodes {
   }
 }
 
-module.exports = { Nodes };
+// TypeScript takes a class for a type only if it is exported in this form.
+exports.Nodes = Nodes;

@@ -50,4 +50,5 @@ class Semaphore {
   }
 }
 
-module.exports = { Semaphore };
+// TypeScript takes a class for a type only if it is exported in this form.
+exports.Semaphore = Semaphore;

@@ -5,7 +5,7 @@ const { AsyncLocalStorage } = require("./builtins.js").asyncHooks;
 const { ClientStopped } = require("./errors.js");
 const { waitFor } = require("./time.js");
 
-/** @type {AsyncLocalStorage<{ owner: RunningCharges | undefined }>} */
+/** @type {import("node:async_hooks").AsyncLocalStorage<{ owner: RunningCharges | undefined }>} */
 const currentCall = new AsyncLocalStorage();
 
 /** The calls of `chargeOnce` of one client, and the give-backs that outlast them. */
@@ -64,4 +64,5 @@ class RunningCharges {
   }
 }
 
-module.exports = { RunningCharges };
+// TypeScript takes a class for a type only if it is exported in this form.
+exports.RunningCharges = RunningCharges;

@@ -84,4 +84,8 @@ async function waitFor(promise, ms, ...signals) {
   for (const signal of signals) if (signal) waitsOf(signal).delete(end);
 }
 
-module.exports = { Deadline, now, pause, waitFor };
+// TypeScript takes a class for a type only if it is exported in this form.
+exports.Deadline = Deadline;
+exports.now = now;
+exports.pause = pause;
+exports.waitFor = waitFor;

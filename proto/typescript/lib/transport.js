@@ -201,4 +201,5 @@ class Transport {
   }
 }
 
-module.exports = { Transport };
+// TypeScript takes a class for a type only if it is exported in this form.
+exports.Transport = Transport;

@@ -116,7 +116,7 @@ for (const source of ["folder", "packed file"]) {
         export const outcome: Outcome = NoPayment();`,
       );
       const tools = join(PACKAGE, "node_modules");
-      const flags = "--strict --noEmit --skipLibCheck --module node16 --types node".split(" ");
+      const flags = "--strict --noEmit --skipLibCheck --module nodenext --types node".split(" ");
       const args = [...flags, "--typeRoots", join(tools, "@types"), "charge.mts", "wrong.cts"];
       // The example is JavaScript, whose parameters have no types.
       await run(join(tools, ".bin/tsc"), [...args, "--noImplicitAny", "false"], { cwd });
