@@ -246,10 +246,10 @@ class Nodes {
         if (performance.now() >= until) return;
         const request = rotation.next();
         if (request) void send(request);
-        const woken = new Promise((resolve) => {
-          wake = () => resolve(true);
-        });
-        await waitFor(woken, Math.min(rotation.nextAt, until) - performance.now(), signal);
+        /** @type {PromiseWithResolvers<void>} */
+        const woken = Promise.withResolvers();
+        wake = woken.resolve;
+        await waitFor(woken.promise, Math.min(rotation.nextAt, until) - performance.now(), signal);
       }
     } finally {
       this.#budget.listeners.delete(wakeIfDue);

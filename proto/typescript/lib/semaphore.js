@@ -25,10 +25,8 @@ class Semaphore {
       this.#free -= 1;
       return true;
     }
-    let admit = () => {};
-    const admitted = new Promise((resolve) => {
-      admit = () => resolve(true);
-    });
+    /** @type {PromiseWithResolvers<void>} */
+    const { promise: admitted, resolve: admit } = Promise.withResolvers();
     this.#waiters.add(admit);
     const mayWait = () => performance.now() < deadline() && !signals.some((one) => one?.aborted);
     while (this.#waiters.has(admit) && mayWait()) {

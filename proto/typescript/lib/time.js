@@ -58,14 +58,13 @@ const waitsBySignal = new WeakMap();
  * @param {AbortSignal} signal
  */
 function waitsOf(signal) {
-  const waits = waitsBySignal.get(signal) ?? new Set();
-  if (!waitsBySignal.has(signal)) {
-    waitsBySignal.set(signal, waits);
+  return waitsBySignal.getOrInsertComputed(signal, () => {
+    const waits = new Set();
     signal.addEventListener("abort", () => {
       for (const end of waits) end();
     });
-  }
-  return waits;
+    return waits;
+  });
 }
 
 /**

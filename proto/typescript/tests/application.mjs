@@ -4,11 +4,10 @@ import assert from "node:assert/strict";
 import { cpSync, readFileSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import { json } from "node:stream/consumers";
-import { fileURLToPath } from "node:url";
 import { startNode } from "billingd/testing";
 import { PATIENCE_MS, run, serve, temporaryFolder } from "./support.mjs";
 
-export const PACKAGE = fileURLToPath(new URL("..", import.meta.url));
+export const PACKAGE = join(import.meta.dirname, "..");
 // `npm test` names this package's folder in variables that the inner npm would read.
 export const env = Object.fromEntries(
   Object.entries(process.env).filter(([name]) => !/^npm_/.test(name)),

@@ -254,10 +254,7 @@ test("a dead cluster costs one time-out, and the waiting calls are not sent", as
 });
 
 test("a signal or a stop ends the wait, and other routes do not wait behind Begins", async () => {
-  let answer = () => {};
-  const answered = new Promise((resolve) => {
-    answer = () => resolve(true);
-  });
+  const { promise: answered, resolve: answer } = Promise.withResolvers();
   const node = await mockNode((route) => route === "begin" && answered);
   const client = connect(node.url, { ledger });
   const open = charges(client, LANE, { send: mustNotSend });
@@ -270,7 +267,7 @@ test("a signal or a stop ends the wait, and other routes do not wait behind Begi
   await Promise.all(cancelled.map((call) => assert.rejects(call, { name: "AbortError" })));
   client.stop();
   await Promise.all(stopped.map((call) => assert.rejects(call, ClientStopped)));
-  answer();
+  answer(true);
   for (const { outcome } of await Promise.all(open)) assert.equal(outcome?.kind, "not_sent");
   assert.deepEqual([node.count("begin"), node.count("give-back")], [LANE, 0]);
 });
