@@ -120,7 +120,10 @@ function printMembers(subject, type) {
       if (flags & ts.ModifierFlags.NonPublicAccessibilityModifier) continue;
       if (ts.isSignatureDeclaration(declaration)) {
         printSignature(name, declaration);
-      } else if (ts.isPropertySignatureDeclaration(declaration) || ts.isPropertyDeclaration(declaration)) {
+      } else if (
+        ts.isPropertySignatureDeclaration(declaration) ||
+        ts.isPropertyDeclaration(declaration)
+      ) {
         print(name, `is ${outline(name, declaration.type)}`);
         if (!(flags & ts.ModifierFlags.Readonly)) print(name, "writable");
       }
