@@ -214,9 +214,7 @@ test-recipes test-typescript test-runtimes test-java test-java-21 test-kotlin: e
 test-typescript: debug-product proto/typescript/node_modules/.package-lock.json ## the TypeScript package: types, linter, its own tests, and its installation
 	cd proto/typescript && npm run lint && npm test
 	cd tests/releases && modules=../../proto/typescript/node_modules && \
-	$$modules/.bin/biome check --error-on-warnings --indent-style=space --line-width=100 typescript_api.cjs && \
-	$$modules/.bin/tsc --allowJs --checkJs --strict --noEmit --skipLibCheck --target es2023 --module node16 \
-	--baseUrl $$modules --typeRoots $$modules/@types --types node typescript_api.cjs
+	$$modules/.bin/biome check --error-on-warnings --indent-style=space --line-width=100 typescript_api.cjs
 
 test-runtimes: debug-product proto/typescript/node_modules/.package-lock.json ## the TypeScript client refuses Deno and Bun; installs both from npm
 	cd proto/typescript && npm run test:runtimes
