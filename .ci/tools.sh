@@ -13,8 +13,9 @@ conda_install() {
 }
 
 # Installs Rust with its library's source and its library for macOS, Zig and cargo-zigbuild, and puts them first on PATH.
+# conda-forge's newest Rust is older than the manifests' rust-version, so its builds pass --ignore-rust-version.
 use_cross_tools() {
-  local rust_version=1.94.0 zig_version=0.15.2 zigbuild_version=0.25.1
+  local rust_version=1.96.0 zig_version=0.17.1 zigbuild_version=0.25.1
   local rust=$tools/cross-rust-$rust_version zig=$tools/zig-$zig_version-$zigbuild_version
   if [ ! -d "$rust/lib/rustlib/src" ]; then
     conda_install "${rust##*/}" rust=$rust_version rust-src=$rust_version rust-std-aarch64-apple-darwin=$rust_version

@@ -23,7 +23,7 @@ jobs:
     timeout-minutes: ${{ inputs.all && 360 || 90 }}
     # .ci/run installs Debian's packages. Its tests mount file systems and cut networks.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4
@@ -33,7 +33,7 @@ jobs:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add rustfmt clippy
-      # .ci/install takes actionlint from conda-forge, and also Node, because Debian 12's is too old for Playwright.
+      # .ci/install takes actionlint from conda-forge, and also Node, because Debian 12's is too old.
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -21,7 +21,7 @@ jobs:
     permissions:
       contents: read
     # The programs need the builder's glibc or a newer one, so they are built on Debian 12.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v4
         with:
@@ -30,8 +30,11 @@ jobs:
       - run: make release-check
         env:
           TAG: ${{ github.ref_name }}
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - run: >-
-          apt-get update && apt-get install --yes --no-install-recommends dpkg-dev python3-venv npm
+          apt-get update && apt-get install --yes --no-install-recommends dpkg-dev python3-venv
           default-jdk-headless maven libgoogle-gson-java junit5 libsurefire-java
           libmaven-compiler-plugin-java libmaven-jar-plugin-java libmaven-resources-plugin-java
       - run: make dist deb wheel npm jar
@@ -68,6 +71,9 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       # On Linux, the build installs its own Rust from conda-forge.
       - if: runner.os == 'Linux'
         uses: mamba-org/setup-micromamba@v2
@@ -78,7 +84,7 @@ jobs:
       - if: runner.os == 'Linux'
         run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends python3-venv qemu-user
       - if: runner.os == 'macOS'
-        run: rustup toolchain install 1.95 --profile minimal --no-self-update && rustup default 1.95
+        run: rustup toolchain install 1.100 --profile minimal --no-self-update && rustup default 1.100
       - run: make test-billingd-bin PLATFORMS='${{ matrix.platforms }}'
       - uses: actions/upload-artifact@v4
         with:

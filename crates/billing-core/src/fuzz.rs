@@ -37,7 +37,7 @@ fn packed_as<T: Serialize + DeserializeOwned + PartialEq + Debug>(bytes: &[u8]) 
     let Ok((value, rest)) = postcard::take_from_bytes::<T>(bytes) else {
         return;
     };
-    let written = postcard::to_stdvec(&value).expect("a Vec takes every byte");
+    let written = postcard::to_vec(&value).expect("a Vec takes every byte");
     assert!(
         written.len() <= bytes.len() - rest.len(),
         "the decoder must not add data"
@@ -145,7 +145,7 @@ mod tests {
     #[test]
     fn packed_bytes_are_unpacked_or_refused() {
         fn pack<T: Serialize>(value: &T) -> Vec<u8> {
-            postcard::to_stdvec(value).expect("packed")
+            postcard::to_vec(value).expect("packed")
         }
         let commands = busy_commands();
         let mut seeds: Vec<Vec<u8>> = commands.iter().map(pack).collect();

@@ -158,7 +158,7 @@ pub fn known_fields(archived: &ArchivedInvoice, ledger: &LedgerId) -> Option<Kno
 
 fn invoice_fields(id: &InvoiceId, status: InvoiceStatus, listing: &Listing) -> Option<IndexFields> {
     let amounts = listing.totals().map(|(kind, total)| {
-        let name = postcard::to_allocvec(&kind).ok()?;
+        let name = postcard::to_vec(&kind).ok()?;
         Some((name, total.amount.try_into().ok()?))
     });
     let newest = listing

@@ -1,6 +1,7 @@
 //! Encodes the consensus types for the wire and the disk: one version byte, then postcard. Refuses
 //! bytes of a newer version, with advice, and bytes that are left over.
 
+use billing_core::decode_error;
 use billing_core::release::{Formats, RELEASE};
 use bytes::Bytes;
 use openraft::EntryPayload;
@@ -67,9 +68,9 @@ fn encode_as<T: Serialize>(
     label: &'static str,
     value: &T,
 ) -> Result<Bytes, CodecError> {
-    postcard::to_extend(value, vec![format])
-        .map(Bytes::from)
-        .map_err(|error| broken(label, error))
+    let mut bytes = vec![format];
+    postcard::to_extend(value, &mut bytes).map_err(|error| broken(label, error))?;
+    Ok(bytes.into())
 }
 
 /// Reads bytes that [`encode`] wrote. Bytes left over are an error. So is a version that this
@@ -90,7 +91,8 @@ pub fn decode<T: DeserializeOwned>(label: &'static str, bytes: &[u8]) -> Result<
         );
         return Err(broken(label, why));
     }
-    let (value, rest) = postcard::take_from_bytes(body).map_err(|error| broken(label, error))?;
+    let (value, rest) = postcard::take_from_bytes(body)
+        .map_err(|error| broken(label, decode_error::describe(&error)))?;
     if rest.is_empty() {
         Ok(value)
     } else {
@@ -205,7 +207,7 @@ mod tests {
         let commands = vec![command.clone(), command.clone()];
         let mut encoded = BatchBytes::for_commands(commands.len());
         for command in &commands {
-            encoded.push(&postcard::to_allocvec(command)?);
+            encoded.push(&postcard::to_vec(command)?);
         }
         assert_eq!(encode_commands(&encoded), encode("commands", &commands)?);
         Ok(())

@@ -49,7 +49,7 @@ impl BatchBytes {
 
 fn postcard_of<T: Serialize>(value: &T) -> Vec<u8> {
     // Fails only for a sequence of unknown length. There is none here.
-    postcard::to_allocvec(value).expect("a batch is encoded into memory")
+    postcard::to_vec(value).expect("a batch is encoded into memory")
 }
 
 /// The payload of one log entry. The log, the replication to each follower and the state machine
@@ -186,7 +186,8 @@ mod tests {
     /// The leader builds a batch from its encoded commands. Followers and the log read it as a
     /// whole.
     #[test]
-    fn a_batch_built_from_its_commands_is_encoded_like_the_whole() -> Result<(), postcard::Error> {
+    fn a_batch_built_from_its_commands_is_encoded_like_the_whole()
+    -> Result<(), Box<dyn std::error::Error>> {
         for count in [0, 1, 127, 128, 1_024] {
             let batch = || Batch {
                 stamp: stamp(),
@@ -194,28 +195,29 @@ mod tests {
             };
             let mut parts = BatchBytes::for_commands(count);
             for command in commands(count) {
-                parts.push(&postcard::to_allocvec(&command)?);
+                parts.push(&postcard::to_vec(&command)?);
             }
             let proposal = Proposal::encoded(batch(), &parts);
             assert!(proposal == Proposal::new(batch()), "{count} commands");
-            let read: Proposal = postcard::from_bytes(&postcard::to_allocvec(&proposal)?)?;
+            let read: Proposal = postcard::from_bytes(&postcard::to_vec(&proposal)?)?;
             assert!(read == proposal, "{count} commands");
         }
         Ok(())
     }
 
     #[test]
-    fn a_batch_with_too_many_or_too_few_bytes_is_refused() -> Result<(), postcard::Error> {
+    fn a_batch_with_too_many_or_too_few_bytes_is_refused() -> Result<(), Box<dyn std::error::Error>>
+    {
         let batch = Batch {
             stamp: stamp(),
             commands: commands(3),
         };
-        let bytes = postcard::to_allocvec(&batch)?;
+        let bytes = postcard::to_vec(&batch)?;
         for wrong in [
             [&bytes[..], &[0]].concat(),
             bytes[..bytes.len() - 1].to_vec(),
         ] {
-            let mut framed = postcard::to_allocvec(&wrong.len())?;
+            let mut framed = postcard::to_vec(&wrong.len())?;
             framed.extend(wrong);
             assert!(postcard::from_bytes::<Proposal>(&framed).is_err());
         }

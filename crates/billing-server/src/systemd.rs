@@ -31,7 +31,7 @@ pub fn stopping() {
 /// Keeps the line in `systemctl status` current.
 pub async fn report_status(node: &Node) -> Infallible {
     if std::env::var_os("NOTIFY_SOCKET").is_none() {
-        return std::future::pending().await;
+        std::future::pending::<()>().await;
     }
     let mut reported = String::new();
     loop {

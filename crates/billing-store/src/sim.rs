@@ -14,6 +14,7 @@ use std::time::Duration;
 use billing_env::Clock;
 use bytes::Bytes;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use redb::BackendError;
 use tokio::sync::mpsc;
 
 use crate::archive::files::{ARCHIVE, ArchiveFiles};
@@ -682,37 +683,37 @@ impl fmt::Debug for SimArchiveFile {
 }
 
 impl redb::StorageBackend for SimArchiveFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.bytes("reading")?.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let bytes = self.bytes("reading")?;
         let from = usize::try_from(offset).unwrap_or(usize::MAX);
         let found = bytes.get(from..from.saturating_add(out.len()));
-        out.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
+        out.copy_from_slice(found.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let len = usize::try_from(len).map_err(io::Error::other)?;
         self.bytes("writing")?.resize(len, 0);
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let bytes = self.bytes("syncing")?.clone();
-        let mut contents = self.process.contents("syncing")?;
+        let mut contents = self.process.contents("syncing").map_err(io::Error::from)?;
         contents.archive_durable.insert(self.name.clone(), bytes);
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let mut bytes = self.bytes("writing")?;
         let from = usize::try_from(offset).unwrap_or(usize::MAX);
         let place = bytes.get_mut(from..from.saturating_add(data.len()));
         place
-            .ok_or(io::ErrorKind::UnexpectedEof)?
+            .ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?
             .copy_from_slice(data);
         Ok(())
     }

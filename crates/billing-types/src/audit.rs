@@ -8,6 +8,7 @@ mod words;
 use serde::{Deserialize, Serialize};
 
 use crate::command::{Finality, Resolution};
+use crate::decode_error;
 use crate::entry::EntryKind;
 use crate::ids::{
     Actor, AmountMinor, ClusterTime, CustomerId, DeclineCode, Detail, Evidence, FencingToken,
@@ -91,7 +92,7 @@ impl AuditRecord {
     #[must_use]
     pub fn canonical(&self) -> Vec<u8> {
         // Fails only for a sequence of unknown length, which no record has.
-        postcard::to_allocvec(&(self.index, self.fields())).expect("a record is written to memory")
+        postcard::to_vec(&(self.index, self.fields())).expect("a record is written to memory")
     }
 
     /// Borrows the fields that the log stores: all but the index and the hash.
@@ -111,7 +112,7 @@ impl AuditRecord {
     /// hash, so the caller passes it. Does not verify that hash. Refuses every other encoding of
     /// the same record.
     pub fn from_canonical(bytes: &[u8], hash: ChainHash) -> Result<AuditRecord, NotCanonical> {
-        let unreadable = |error: postcard::Error| NotCanonical::Unreadable(error.to_string());
+        let unreadable = |error| NotCanonical::Unreadable(decode_error::describe(&error));
         let (index, fields) = postcard::from_bytes(bytes).map_err(unreadable)?;
         let record = AuditRecord {
             index,

@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn a_stored_currency_is_read_although_the_list_has_changed_since() {
         let read = |code: &str| {
-            let bytes = postcard::to_stdvec(code).expect("a Vec takes every byte");
+            let bytes = postcard::to_vec(code).expect("a Vec takes every byte");
             postcard::from_bytes::<Currency>(&bytes).map(|currency| currency.to_string())
         };
         assert_eq!(read("DEM"), Ok("DEM".to_owned()));

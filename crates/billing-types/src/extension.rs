@@ -9,6 +9,7 @@
 //! Encoding: the fields that are set, as a list of tag and postcard bytes, by ascending tag. No
 //! other form is read, so equal values have equal bytes and equal hashes in every release.
 
+use std::convert::Infallible;
 use std::ops::Range;
 
 use serde::de::{DeserializeOwned, Error as _};
@@ -20,6 +21,7 @@ use crate::collection::{Deferral, PersonReason, TriedMethods, Unpaid, UnpaidCaus
 use crate::command::RestoredCluster;
 use crate::command::finding::OpenFinding;
 use crate::debt::{Awaited, FormerPayer, RegisteredSource, Sharing, Stated, StopReason};
+use crate::decode_error::DecodeError;
 use crate::entry::Row;
 use crate::ids::{
     AmountMinor, ClusterTime, Detail, FencingToken, InvoiceId, ObjectId, Reference, RetryInMs,
@@ -36,6 +38,8 @@ use crate::own_payment::{
     EarlyNews, ReturnDates, TrackedPayment, UncheckedPayments, UnrecordedNews,
 };
 use crate::row_question::{AwaitedVoidRow, Rise};
+
+type EncodeError = postcard::SerializerError<Infallible, Infallible>;
 
 /// Declares a struct of optional fields. A line is `name: Type = tag, since release;`.
 macro_rules! extension {
@@ -63,7 +67,7 @@ macro_rules! extension {
                 release
             }
 
-            fn fields(&self) -> postcard::Result<Fields> {
+            fn fields(&self) -> Result<Fields, EncodeError> {
                 // Two fields with one tag do not compile.
                 #[deny(unreachable_patterns)]
                 let _ = |tag: u32| match tag { $($tag => (),)* _ => () };
@@ -293,10 +297,10 @@ impl Fields {
         }
     }
 
-    fn put(&mut self, tag: u32, value: Option<&impl Serialize>) -> postcard::Result<()> {
+    fn put(&mut self, tag: u32, value: Option<&impl Serialize>) -> Result<(), EncodeError> {
         if let Some(value) = value {
             let start = self.bytes.len();
-            self.bytes = postcard::to_extend(value, std::mem::take(&mut self.bytes))?;
+            postcard::to_extend(value, &mut self.bytes)?;
             let at = self.spans.partition_point(|(other, _)| *other < tag);
             self.spans.insert(at, (tag, start..self.bytes.len()));
         }
@@ -317,7 +321,7 @@ impl StoredFields {
         self.0.iter().map(|(tag, bytes)| (*tag, bytes.as_slice()))
     }
 
-    fn get<T: DeserializeOwned>(&self, tag: u32) -> postcard::Result<Option<T>> {
+    fn get<T: DeserializeOwned>(&self, tag: u32) -> Result<Option<T>, DecodeError> {
         let found = self.0.iter().find(|(other, _)| *other == tag);
         found
             .map(|(_, bytes)| postcard::from_bytes(bytes))
@@ -341,17 +345,18 @@ mod tests {
     }
 
     #[test]
-    fn a_new_field_leaves_the_bytes_of_older_records_as_they_are() -> postcard::Result<()> {
-        let older = postcard::to_allocvec(&Older { paid_at: Some(300) })?;
+    fn a_new_field_leaves_the_bytes_of_older_records_as_they_are()
+    -> Result<(), Box<dyn std::error::Error>> {
+        let older = postcard::to_vec(&Older { paid_at: Some(300) })?;
         assert_eq!(older, [1, 2, 2, 0xac, 2]);
         let mut newer: Newer = postcard::from_bytes(&older)?;
-        assert_eq!(postcard::to_allocvec(&newer)?, older);
+        assert_eq!(postcard::to_vec(&newer)?, older);
         assert_eq!(newer.min_release(), Some(3));
         assert_eq!(Older::default().min_release(), None);
 
         newer.memo = Some("hi".to_owned());
         assert_eq!(newer.min_release(), Some(4));
-        let bytes = postcard::to_allocvec(&newer)?;
+        let bytes = postcard::to_vec(&newer)?;
         assert_eq!(bytes, [2, 1, 3, 2, b'h', b'i', 2, 2, 0xac, 2]);
         assert_eq!(postcard::from_bytes::<Newer>(&bytes)?, newer);
         assert!(postcard::from_bytes::<Older>(&bytes).is_err());

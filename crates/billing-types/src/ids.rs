@@ -1,6 +1,8 @@
 //! Ids, amounts, times and other values, with their bounds. A value is checked when it is created
 //! from a request. A stored one is read as it is, because the next release may have other bounds.
 
+mod key;
+
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::borrow::Cow;
@@ -10,6 +12,8 @@ use unicode_normalization::UnicodeNormalization;
 
 use crate::limits::*;
 use crate::shared_text::SharedText;
+
+pub use key::IdempotencyKey;
 
 /// A value outside its bounds. Names the field as the gRPC API does.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
@@ -161,7 +165,11 @@ macro_rules! text_id {
 
 text_id!(
     /// Identifies an invoice. Chosen by the caller, and compared byte for byte.
-    InvoiceId, "invoice_id", TEXT_BYTES_MAX, is_invoice_id, "1..=128 bytes of visible text without a space at either end",
+    InvoiceId,
+    "invoice_id",
+    TEXT_BYTES_MAX,
+    is_invoice_id,
+    "1..=128 bytes of visible text without a space at either end",
     check_spelling
 );
 text_id!(
@@ -173,15 +181,27 @@ text_id!(
 );
 text_id!(
     /// The holder's name, for people. Several sessions may have the same one.
-    HolderId, "holder", TEXT_BYTES_MAX, is_readable, "1..=128 bytes of text without control characters"
+    HolderId,
+    "holder",
+    TEXT_BYTES_MAX,
+    is_readable,
+    "1..=128 bytes of text without control characters"
 );
 text_id!(
     /// The provider's id of a payment. For a single-use object, the object's id.
-    Reference, "reference", TEXT_BYTES_MAX, is_readable, "1..=128 bytes of text without control characters"
+    Reference,
+    "reference",
+    TEXT_BYTES_MAX,
+    is_readable,
+    "1..=128 bytes of text without control characters"
 );
 text_id!(
     /// The provider's id of a single-use object, such as a PaymentIntent.
-    ObjectId, "object", TEXT_BYTES_MAX, is_word, "1..=128 printable ASCII characters without spaces"
+    ObjectId,
+    "object",
+    TEXT_BYTES_MAX,
+    is_word,
+    "1..=128 printable ASCII characters without spaces"
 );
 text_id!(
     ProviderId,
@@ -199,7 +219,11 @@ text_id!(
 );
 text_id!(
     /// A message of the provider or the gate, for people.
-    Detail, "detail", EVIDENCE_BYTES_MAX, is_readable, "1..=1024 bytes of text without control characters"
+    Detail,
+    "detail",
+    EVIDENCE_BYTES_MAX,
+    is_readable,
+    "1..=1024 bytes of text without control characters"
 );
 
 impl Detail {
@@ -212,35 +236,63 @@ impl Detail {
 
 text_id!(
     /// The provider's code for a decline.
-    DeclineCode, "code", TEXT_BYTES_MAX, is_readable, "1..=128 bytes of text without control characters"
+    DeclineCode,
+    "code",
+    TEXT_BYTES_MAX,
+    is_readable,
+    "1..=128 bytes of text without control characters"
 );
 text_id!(
     /// An operator's reason, for the audit log.
-    Evidence, "evidence", EVIDENCE_BYTES_MAX, is_readable, "1..=1024 bytes of text without control characters"
+    Evidence,
+    "evidence",
+    EVIDENCE_BYTES_MAX,
+    is_readable,
+    "1..=1024 bytes of text without control characters"
 );
 text_id!(
     /// The authenticated sender of a command. Only the audit log uses it.
-    Actor, "actor", TEXT_BYTES_MAX, is_readable, "1..=128 bytes of text without control characters"
+    Actor,
+    "actor",
+    TEXT_BYTES_MAX,
+    is_readable,
+    "1..=128 bytes of text without control characters"
 );
 text_id!(
     /// The name that the operator chose at the bootstrap. A restored ledger keeps it. Every
     /// idempotency key starts with it.
-    LedgerId, "ledger_id", LEDGER_ID_BYTES_MAX, is_ledger_id, "1..=32 letters, digits, '-' or '_'"
+    LedgerId,
+    "ledger_id",
+    LEDGER_ID_BYTES_MAX,
+    is_ledger_id,
+    "1..=32 letters, digits, '-' or '_'"
 );
 
 text_id!(
     /// Names the user's table from which an invoice comes.
-    SourceId, "source", TEXT_BYTES_MAX, is_word, "1..=128 printable ASCII characters without spaces"
+    SourceId,
+    "source",
+    TEXT_BYTES_MAX,
+    is_word,
+    "1..=128 printable ASCII characters without spaces"
 );
 
 text_id!(
     /// The provider's id of a payment method.
-    MethodId, "payment_method", TEXT_BYTES_MAX, is_word, "1..=128 printable ASCII characters without spaces"
+    MethodId,
+    "payment_method",
+    TEXT_BYTES_MAX,
+    is_word,
+    "1..=128 printable ASCII characters without spaces"
 );
 
 text_id!(
     /// A key of a payment's metadata, without its value.
-    MetadataName, "metadata_keys", METADATA_NAME_BYTES_MAX, is_readable, "1..=160 bytes of text without control characters"
+    MetadataName,
+    "metadata_keys",
+    METADATA_NAME_BYTES_MAX,
+    is_readable,
+    "1..=160 bytes of text without control characters"
 );
 
 impl InvoiceId {
@@ -328,40 +380,85 @@ macro_rules! bounded {
 
 bounded!(
     /// How long a session or a lease lives without a renewal, in milliseconds.
-    TtlMs, u64, "ttl_ms", TTL_MS_MIN, TTL_MS_MAX, "1000..=300000, or 0 with a session_id"
+    TtlMs,
+    u64,
+    "ttl_ms",
+    TTL_MS_MIN,
+    TTL_MS_MAX,
+    "1000..=300000, or 0 with a session_id"
 );
 bounded!(
     /// How long a request may wait for a lease, in milliseconds. 0: not at all.
-    WaitMs, u64, "wait_ms", 0, WAIT_MS_MAX, "0..=300000"
+    WaitMs,
+    u64,
+    "wait_ms",
+    0,
+    WAIT_MS_MAX,
+    "0..=300000"
 );
 bounded!(
     /// An amount in the currency's minor unit, such as cents.
-    AmountMinor, u64, "amount_minor", 1, AMOUNT_MINOR_MAX, "1..=1000000000000"
+    AmountMinor,
+    u64,
+    "amount_minor",
+    1,
+    AMOUNT_MINOR_MAX,
+    "1..=1000000000000"
 );
 bounded!(
     /// How many invoices one claim may lease.
-    ClaimMax, u16, "max", 1, CLAIM_MAX, "1..=1000"
+    ClaimMax,
+    u16,
+    "max",
+    1,
+    CLAIM_MAX,
+    "1..=1000"
 );
 bounded!(
     /// Numbers the requests of a session, from 1.
-    Seq, u64, "seq", 1, u64::MAX, "1 or more, counting up in a session"
+    Seq,
+    u64,
+    "seq",
+    1,
+    u64::MAX,
+    "1 or more, counting up in a session"
 );
 bounded!(
     /// Numbers the charge attempts of an invoice, from 1.
-    AttemptNumber, u32, "attempt", 1, ATTEMPT_NUMBER_MAX, "1..=1000000"
+    AttemptNumber,
+    u32,
+    "attempt",
+    1,
+    ATTEMPT_NUMBER_MAX,
+    "1..=1000000"
 );
 bounded!(
     /// How long after BeginCharge the idempotency key may be sent, in milliseconds.
-    ValidForMs, u64, "terms.valid_for_ms", VALID_FOR_MS_MIN, VALID_FOR_MS_MAX, "1000..=2592000000"
+    ValidForMs,
+    u64,
+    "terms.valid_for_ms",
+    VALID_FOR_MS_MIN,
+    VALID_FOR_MS_MAX,
+    "1000..=2592000000"
 );
 bounded!(
     /// The longest time from sending a request until a look-up shows its effect, in milliseconds.
-    InFlightMs, u64, "terms.in_flight_max_ms", 0, IN_FLIGHT_MS_MAX, "0..=604800000"
+    InFlightMs,
+    u64,
+    "terms.in_flight_max_ms",
+    0,
+    IN_FLIGHT_MS_MAX,
+    "0..=604800000"
 );
 
 bounded!(
     /// How long until an invoice is tried again, in milliseconds.
-    RetryInMs, u64, "retry_in_ms", RETRY_IN_MS_MIN, RETRY_IN_MS_MAX, "1000..=2678400000"
+    RetryInMs,
+    u64,
+    "retry_in_ms",
+    RETRY_IN_MS_MIN,
+    RETRY_IN_MS_MAX,
+    "1000..=2678400000"
 );
 
 impl RetryInMs {
@@ -476,13 +573,15 @@ macro_rules! id_of_16_bytes {
 id_of_16_bytes!(
     /// Identifies a session. Chosen by the client. An id is never used again after its session has
     /// ended.
-    SessionId, "session_id"
+    SessionId,
+    "session_id"
 );
 id_of_16_bytes!(
     /// Identifies one acquire of a client without a session. The ledger opens an *implicit* session
     /// for it, with the same id. If a request has none, the server draws an id before it proposes
     /// the command.
-    RequestId, "request_id"
+    RequestId,
+    "request_id"
 );
 
 impl RequestId {
@@ -643,136 +742,6 @@ impl Stamp {
     }
 }
 
-/// `<ledger id>.<attempt number>.<invoice id>`: the ledger issues one per charge attempt. The
-/// provider gets it with a suffix: `:create`, `:confirm` or `:cancel`.
-///
-/// A key goes into an HTTP header. So an id with a space or a letter outside ASCII is written in
-/// base64url, and a `u` after the number marks that: `shop.1u.TsK6IDE3` is a key of `Nº 17`.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct IdempotencyKey {
-    pub ledger: LedgerId,
-    pub number: AttemptNumber,
-    pub invoice: InvoiceId,
-}
-
-impl IdempotencyKey {
-    /// Parses a key in exactly the spelling in which a ledger issues it. Does not check that it was
-    /// issued. The caller must remove the gate's suffix first.
-    pub fn parse(text: &str) -> Result<Self, OutOfBounds> {
-        let out = || {
-            OutOfBounds::new(
-                "idempotency_key",
-                "<ledger id>.<attempt number>.<invoice id>, as BeginCharge returned it",
-            )
-        };
-        let (ledger, rest) = text.split_once('.').ok_or_else(out)?;
-        let (number, invoice) = rest.split_once('.').ok_or_else(out)?;
-        let (number, invoice, encoded) = match number.strip_suffix('u') {
-            Some(number) => (number, from_base64(invoice).ok_or_else(out)?.into(), true),
-            None => (number, Cow::Borrowed(invoice), false),
-        };
-        // Log entries contain keys, so the spelling of the id is not checked.
-        let is_id = (1..=TEXT_BYTES_MAX).contains(&invoice.len()) && is_invoice_id(&invoice);
-        if !is_id || encoded == is_word(&invoice) {
-            return Err(out());
-        }
-        // Each key has one spelling: "+1" and "01" would parse as numbers, but were never issued.
-        if number.starts_with('0') || !number.bytes().all(|byte| byte.is_ascii_digit()) {
-            return Err(out());
-        }
-        Ok(Self {
-            ledger: LedgerId::new(ledger).map_err(|_| out())?,
-            number: number
-                .parse()
-                .ok()
-                .and_then(|n| AttemptNumber::new(n).ok())
-                .ok_or_else(out)?,
-            invoice: InvoiceId(SharedText::from(&*invoice)),
-        })
-    }
-
-    /// Returns a short name of the attempt, for a provider that would cut the key: 20 capital
-    /// letters and digits, with 99 bits of the key's hash. It begins with a letter, so that no
-    /// spreadsheet takes it for a number. Providers store it, so it never changes.
-    #[must_use]
-    pub fn reference(&self) -> String {
-        const ALPHABET: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
-        let hash = blake3::hash(self.to_string().as_bytes());
-        let bytes = hash.as_bytes().iter().take(crate::limits::REFERENCE_LENGTH);
-        bytes
-            .enumerate()
-            .map(|(nth, byte)| if nth == 0 { byte % 16 } else { byte % 32 })
-            .map(|index| char::from(ALPHABET[usize::from(index)]))
-            .collect()
-    }
-}
-
-impl std::str::FromStr for IdempotencyKey {
-    type Err = OutOfBounds;
-    fn from_str(text: &str) -> Result<Self, OutOfBounds> {
-        Self::parse(text)
-    }
-}
-
-impl fmt::Display for IdempotencyKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ledger = &self.ledger;
-        let number = self.number;
-        let invoice = self.invoice.as_str();
-        if is_word(invoice) {
-            write!(f, "{ledger}.{number}.{invoice}")
-        } else {
-            write!(f, "{ledger}.{number}u.{}", to_base64(invoice))
-        }
-    }
-}
-
-impl fmt::Debug for IdempotencyKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
-
-impl Serialize for IdempotencyKey {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_str(self)
-    }
-}
-
-impl<'de> Deserialize<'de> for IdempotencyKey {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(from)?;
-        Self::parse(&text).map_err(serde::de::Error::custom)
-    }
-}
-
-const BASE64_URL: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-
-/// Without padding.
-fn to_base64(text: &str) -> String {
-    let byte = |at: usize| usize::from(text.as_bytes().get(at).copied().unwrap_or(0));
-    let digit = |bit: usize| {
-        let pair = byte(bit / 8) << 8 | byte(bit / 8 + 1);
-        char::from(BASE64_URL[(pair >> (10 - bit % 8)) & 63])
-    };
-    (0..text.len() * 8).step_by(6).map(digit).collect()
-}
-
-/// Accepts only what `to_base64` writes.
-fn from_base64(digits: &str) -> Option<String> {
-    let digit = |at: usize| {
-        let letter = digits.as_bytes().get(at)?;
-        BASE64_URL.iter().position(|known| known == letter)
-    };
-    let byte = |bit: usize| {
-        let pair = digit(bit / 6)? << 6 | digit(bit / 6 + 1)?;
-        u8::try_from((pair >> (4 - bit % 6)) & 255).ok()
-    };
-    let bytes = (0..digits.len() * 6 / 8).map(|at| byte(at * 8));
-    let text = String::from_utf8(bytes.collect::<Option<_>>()?).ok()?;
-    (to_base64(&text) == digits).then_some(text)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -782,19 +751,6 @@ mod tests {
         assert!(new(min).is_ok() && new(max).is_ok());
         assert!(min == 0 || new(min - 1).is_err());
         assert!(new(max + 1).is_err());
-    }
-
-    #[test]
-    fn a_request_has_one_spelling_of_an_id_and_a_stored_key_any() {
-        for (other, accepted) in [
-            ("Cafe\u{301} 17", "Caf\u{e9} 17"),
-            ("Nº\u{a0}17", "Nº 17"),
-            ("\u{212a}-17", "K-17"), // The Kelvin sign.
-        ] {
-            assert!(InvoiceId::new(other).is_err() && InvoiceId::new(accepted).is_ok());
-            assert_eq!(InvoiceId::respell(other), accepted);
-            assert!(IdempotencyKey::parse(&format!("L.1u.{}", to_base64(other))).is_ok());
-        }
     }
 
     #[test]
@@ -838,7 +794,7 @@ mod tests {
     #[test]
     fn a_stored_value_is_read_although_the_bounds_have_changed_since() {
         fn stored<T: serde::de::DeserializeOwned>(value: &impl Serialize) -> Option<T> {
-            let bytes = postcard::to_stdvec(value).expect("a Vec takes every byte");
+            let bytes = postcard::to_vec(value).expect("a Vec takes every byte");
             postcard::from_bytes(&bytes).ok()
         }
         let long = "ü".repeat(200);
@@ -848,46 +804,5 @@ mod tests {
         assert_eq!(stored(&-2_000_i64).map(Priority::get), Some(-2_000));
         // Another value would be read than was stored.
         assert_eq!(stored::<ClaimMax>(&65_537_u64), None);
-    }
-
-    #[test]
-    fn a_key_reads_back_as_it_was_written_and_has_one_spelling() {
-        let key = |ledger: &str, number, invoice: &str| IdempotencyKey {
-            ledger: LedgerId::new(ledger).unwrap(),
-            number: AttemptNumber::new(number).unwrap(),
-            invoice: InvoiceId::new(invoice).unwrap(),
-        };
-        for (invoice, text, release) in [
-            ("2026.11/inv.7", "prod-eu.3.2026.11/inv.7", 1),
-            ("TsK6IDE3", "prod-eu.3.TsK6IDE3", 1),
-            ("Nº 17", "prod-eu.3u.TsK6IDE3", 4),
-            ("RE 2026/17", "prod-eu.3u.UkUgMjAyNi8xNw", 4),
-            ("ü", "prod-eu.3u.w7w", 4),
-        ] {
-            let key = key("prod-eu", 3, invoice);
-            assert_eq!(key.to_string(), text);
-            assert_eq!(key.invoice.min_release(), release);
-            assert_eq!(IdempotencyKey::parse(text), Ok(key));
-        }
-        let longest = key(&"l".repeat(32), 1_000_000, &"ü".repeat(64));
-        assert!(format!("{longest}{KEY_SUFFIX}").len() <= KEY_BYTES_MAX);
-        for bad in [
-            "",
-            "prod",
-            "prod.1",
-            "prod.0.i",
-            "prod.01.i",
-            "prod.+1.i",
-            "prod.1000001.i",
-            "pr od.1.i",
-            "prod.1.",
-            "prod.1.Nº 17",
-            "prod.1u.aQ", // "i" needs no encoding.
-            "prod.1u.w7x",
-            "prod.1u.w7w=",
-            "prod.u.w7w",
-        ] {
-            assert!(IdempotencyKey::parse(bad).is_err(), "{bad:?}");
-        }
     }
 }

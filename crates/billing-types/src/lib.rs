@@ -11,6 +11,7 @@ pub mod command;
 pub mod currency;
 pub mod day;
 pub mod debt;
+pub mod decode_error;
 mod deferral;
 pub mod entry;
 pub mod event_view;

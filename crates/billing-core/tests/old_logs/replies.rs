@@ -93,7 +93,7 @@ pub fn assert_seen(seen: &BTreeSet<String>, required: &[impl AsRef<str>]) {
 }
 
 fn digest(reply: &impl Serialize) -> ReplyDigest {
-    let bytes = postcard::to_extend(reply, Vec::new()).expect("postcard encodes every reply");
+    let bytes = postcard::to_vec(reply).expect("postcard encodes every reply");
     let hash = blake3::hash(&bytes);
     std::array::from_fn(|nth| hash.as_bytes()[nth])
 }

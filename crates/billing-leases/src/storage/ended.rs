@@ -105,9 +105,15 @@ fn index_key(id: &SessionId, block: u64) -> u64 {
 }
 
 /// Appends the bytes of a record to `buffer`.
-fn pack(ended: &EndedSession, buffer: Vec<u8>) -> Vec<u8> {
+fn pack(ended: &EndedSession, buffer: &mut Vec<u8>) {
     // Fails only for a sequence of unknown length, which no record has.
-    postcard::to_extend(ended, buffer).expect("a record is packed into memory")
+    postcard::to_extend(ended, buffer).expect("a record is packed into memory");
+}
+
+fn to_bytes(ended: &EndedSession) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    pack(ended, &mut bytes);
+    bytes
 }
 
 /// Decodes the records of the block with this number.
@@ -166,10 +172,7 @@ impl EndedQueue {
     }
 
     fn packed(&self) -> impl Iterator<Item = Arc<Vec<u8>>> {
-        let newest = self
-            .newest
-            .values()
-            .map(|ended| Arc::new(pack(ended, Vec::new())));
+        let newest = self.newest.values().map(|ended| Arc::new(to_bytes(ended)));
         self.blocks.values().cloned().chain(newest)
     }
 
@@ -203,7 +206,7 @@ impl EndedQueue {
             let mut record = Vec::new();
             for older in std::mem::take(&mut self.newest).values() {
                 record.clear();
-                record = pack(older, record);
+                pack(older, &mut record);
                 self.push_packed(&older.id, &record);
             }
         }
@@ -283,7 +286,7 @@ mod tests {
     }
 
     fn bytes(ended: EndedSession) -> Vec<u8> {
-        pack(&ended, Vec::new())
+        to_bytes(&ended)
     }
 
     fn all_bytes(sessions: &EndedSessions) -> Vec<u8> {

@@ -183,5 +183,5 @@ impl Toy {
 }
 
 fn stored<T: Serialize + DeserializeOwned>(record: &T) -> T {
-    postcard::from_bytes(&postcard::to_allocvec(record).unwrap()).unwrap()
+    postcard::from_bytes(&postcard::to_vec(record).unwrap()).unwrap()
 }

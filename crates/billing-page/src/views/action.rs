@@ -13,7 +13,7 @@ use billing_explain::text::{clean, customer_name, span};
 use billing_proto::Failure;
 use billing_types::limits::ALL_PROVIDERS;
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tonic::Status;
 
 use super::balances::{balance, balances, rule_change};
@@ -214,15 +214,15 @@ async fn look_again(
     Ok(dialog(visit, "Look again", alert, body))
 }
 
-fn present_state_link(url: &str) -> Markup {
+fn present_state_link(url: &str) -> Html {
     html! { div.buttons { a.button href=(url) { "See the present state" } } }
 }
 
 fn dialog(
     visit: &Visit<'_>,
     title: &str,
-    alert: Option<(StatusCode, Markup)>,
-    body: Markup,
+    alert: Option<(StatusCode, Html)>,
+    body: Html,
 ) -> Response {
     let (code, alert) = alert.unwrap_or((StatusCode::OK, html! {}));
     let main = html! {
@@ -236,7 +236,7 @@ fn dialog(
 }
 
 /// The warning with its box, if the action has one, and the buttons.
-fn confirmation(request: &Request<'_>, preview: Option<&Preview>) -> Markup {
+fn confirmation(request: &Request<'_>, preview: Option<&Preview>) -> Html {
     let Request { action, state, .. } = *request;
     html! {
         @if let Some(text) = preview.and_then(|preview| warning(request, preview)) {
@@ -300,7 +300,7 @@ fn amount(request: &Request<'_>, preview: &Preview) -> String {
 }
 
 /// The invoice that the operator decides about, and the entry or action that the form concerns.
-fn subject(request: &Request<'_>) -> Markup {
+fn subject(request: &Request<'_>) -> Html {
     let Request {
         action,
         form,

@@ -8,7 +8,7 @@ use billing_explain::facts::InvoiceFacts;
 use billing_explain::story;
 use billing_explain::text::clean;
 use billing_proto::v1::ActionKind;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::buttons::{correct_url, form_url, invoice_button, primary_button, undo_url, wording};
 use crate::actions::Action;
@@ -18,7 +18,7 @@ use crate::words::sentence;
 
 /// Renders what happens next or what to do. Also renders the buttons of the `offers`, except the
 /// technical ones.
-pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -> Markup {
+pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -> Html {
     let advice = Advice::new(Audience::Clerk, state);
     let id = state.invoice_id();
     let choices = choices(state);
@@ -83,7 +83,7 @@ pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -> Marku
 }
 
 /// Renders the choices as a list, or as one paragraph if there is only one.
-fn choice_list(state: &InvoiceFacts, advice: &Advice) -> Markup {
+fn choice_list(state: &InvoiceFacts, advice: &Advice) -> Html {
     let mut lead: Vec<_> = story::open_at_provider(state).into_iter().collect();
     lead.extend(advice.background.as_deref().map(sentence));
     let listed = match advice.choices.as_slice() {

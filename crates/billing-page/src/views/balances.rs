@@ -5,7 +5,7 @@ use billing_explain::facts::InvoiceFacts;
 use billing_explain::fields::{all_sums, sum_or_question};
 use billing_explain::text::{clean, money};
 use billing_types::limits::CORRECTION_GRACE_MS;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::parts::{badge, banner};
 use crate::actions::Action;
@@ -15,7 +15,7 @@ use crate::words::sum_name;
 
 /// Renders each invoice of the preview with its consequences. Without one, renders the present
 /// balance.
-pub fn balances(request: &Request<'_>, preview: Option<&Preview>) -> Markup {
+pub fn balances(request: &Request<'_>, preview: Option<&Preview>) -> Html {
     let Request { action, state, .. } = *request;
     let Some(invoices @ [(own_before, own_after), ..]) = preview.map(Vec::as_slice) else {
         return balance(state, None);
@@ -81,7 +81,7 @@ fn rest_of_split(request: &Request<'_>) -> Option<String> {
 
 /// Renders the status, and the sums that are not zero on both sides. An invoice without a debt has
 /// no sums.
-pub fn balance(before: &InvoiceFacts, after: Option<&InvoiceFacts>) -> Markup {
+pub fn balance(before: &InvoiceFacts, after: Option<&InvoiceFacts>) -> Html {
     let newest = after.unwrap_or(before);
     let text = |minor| sum_or_question(newest, minor);
     let sums = all_sums(before)
@@ -115,7 +115,7 @@ pub fn balance(before: &InvoiceFacts, after: Option<&InvoiceFacts>) -> Markup {
 }
 
 /// Renders the sums by the rules before an upgrade, and by today's. Nothing if they agree.
-pub fn rule_change(state: &InvoiceFacts) -> Markup {
+pub fn rule_change(state: &InvoiceFacts) -> Html {
     let text = |minor: u64| money(minor.into(), state.currency_code());
     html! {
         @if let Some(change) = state.rule_change() {

@@ -3,7 +3,7 @@
 
 use billing_proto::v1::GetStatusResponse;
 use billing_types::limits::ALL_PROVIDERS;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{buttons::button, parts::banner};
 use crate::{actions::Action, visit::Visit};
@@ -15,7 +15,7 @@ const DISK_LOW_BYTES: u64 = 10 << 30;
 
 /// Renders a banner for each present problem: a later restore, no majority, unreachable voters, the
 /// disk, the clock, no ledger, and charges or leases that are held back.
-pub fn all(visit: &Visit<'_>) -> Markup {
+pub fn all(visit: &Visit<'_>) -> Html {
     let node = &visit.node;
     let plain = |tone, title, text| banner(tone, title, text, html! {});
     html! {
@@ -68,7 +68,7 @@ fn disk_runs_out(node: &GetStatusResponse) -> bool {
     node.disk_free_bytes < DISK_LOW_BYTES && (1..DAY_S).contains(&node.disk_full_in_s)
 }
 
-fn missing_voters(visit: &Visit<'_>) -> Markup {
+fn missing_voters(visit: &Visit<'_>) -> Html {
     let voters = visit.node.members.iter().filter(|member| member.voter);
     let all = voters.clone().count();
     let missing: Vec<String> = voters

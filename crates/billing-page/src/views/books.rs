@@ -6,13 +6,13 @@ use billing_explain::facts::InvoiceFacts;
 use billing_explain::text::clean;
 use billing_proto::v1::EntryKind;
 use jiff::tz::TimeZone;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::table::payment_link;
 use crate::words::{capitalized, entry_name};
 
 /// Renders the row's sums beside the ledger's, and the payments that the row lists.
-pub fn both_books(state: &InvoiceFacts) -> Markup {
+pub fn both_books(state: &InvoiceFacts) -> Html {
     html! {
         table #books .preview {
             thead { tr {
@@ -38,7 +38,7 @@ pub fn both_books(state: &InvoiceFacts) -> Markup {
 }
 
 /// Renders nothing if the row has shown no payments.
-fn payments_in_row(state: &InvoiceFacts) -> Markup {
+fn payments_in_row(state: &InvoiceFacts) -> Html {
     let payments = listed_payments(state);
     html! {
         @if !payments.is_empty() {
@@ -70,7 +70,7 @@ fn payments_in_row(state: &InvoiceFacts) -> Markup {
 }
 
 /// Renders the entries, the oldest first. Renders nothing if there are none.
-pub fn entries(state: &InvoiceFacts, zone: &TimeZone) -> Markup {
+pub fn entries(state: &InvoiceFacts, zone: &TimeZone) -> Html {
     html! {
         @if !state.entries.is_empty() {
             table {
@@ -98,7 +98,7 @@ pub fn entries(state: &InvoiceFacts, zone: &TimeZone) -> Markup {
 }
 
 /// Says how much of what is paid has no entry. Renders nothing without other money.
-pub fn other_money(state: &InvoiceFacts) -> Markup {
+pub fn other_money(state: &InvoiceFacts) -> Html {
     html! {
         @if let Some(total) = state.row_total().filter(|total| total.other > 0) {
             p #other-money .note {

@@ -2,7 +2,7 @@
 
 use billing_explain::facts::{ActionFacts, InvoiceFacts};
 use billing_proto::v1::InvoiceStatus;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::actions::Action;
 use crate::visit::{Visit, url};
@@ -322,7 +322,7 @@ pub fn effect_on(action: Action, state: &InvoiceFacts) -> &'static str {
 }
 
 /// A link to the form, if the viewer may use it. `id` names an invoice or a provider, or is empty.
-pub fn button(visit: &Visit<'_>, action: Action, id: &str) -> Markup {
+pub fn button(visit: &Visit<'_>, action: Action, id: &str) -> Html {
     html! {
         @if action.is_allowed(visit) {
             a.button href=(form_url(action, id)) { (wording(action).0) }
@@ -332,7 +332,7 @@ pub fn button(visit: &Visit<'_>, action: Action, id: &str) -> Markup {
 
 /// A link to the form of an action that is offered for this invoice. An answer about an open sum
 /// names that sum.
-pub fn invoice_button(action: Action, state: &InvoiceFacts) -> Markup {
+pub fn invoice_button(action: Action, state: &InvoiceFacts) -> Html {
     let title = wording(action).0;
     let open = state.amount_text(state.uncollected_minor().cast_signed());
     let label = match action {
@@ -344,7 +344,7 @@ pub fn invoice_button(action: Action, state: &InvoiceFacts) -> Markup {
 }
 
 /// As [`button`], for the one action that a page recommends.
-pub fn primary_button(action: Action, id: &str) -> Markup {
+pub fn primary_button(action: Action, id: &str) -> Html {
     html! { a.button.primary href=(form_url(action, id)) { (wording(action).0) } }
 }
 

@@ -5,7 +5,7 @@ use billing_explain::facts::{ActionFacts, InvoiceFacts};
 use billing_explain::journal::action_name;
 use billing_explain::text::clean;
 use billing_proto::v1::ActionKind;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::buttons::{correct_url, split_url, undo_url};
 use crate::visit::Visit;
@@ -13,7 +13,7 @@ use crate::words::capitalized;
 
 /// Renders the actions, the newest first, and then the parts of other invoices' payments. Renders
 /// nothing without these, for a reader, or for a cluster without journals.
-pub fn changes(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
+pub fn changes(visit: &Visit<'_>, state: &InvoiceFacts) -> Html {
     let id = state.invoice_id();
     let parts: Vec<_> = state
         .standing_entries()
@@ -56,7 +56,7 @@ pub fn changes(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
 }
 
 /// A screen reader also gets the `object`, because each row has the same buttons.
-fn link(verb: &str, object: &str, url: &str) -> Markup {
+fn link(verb: &str, object: &str, url: &str) -> Html {
     html! { a.button href=(url) aria-label={ (verb) " " (clean(object)) } { (verb) } }
 }
 

@@ -3,7 +3,7 @@
 use billing_explain::audience::Audience;
 use billing_explain::charging::{Charging, Trouble};
 use billing_explain::text::local_stamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::visit::Visit;
 
@@ -15,7 +15,7 @@ pub fn has_trouble(charging: &Charging) -> bool {
 }
 
 /// Renders each trouble with its step, or nothing if there is none.
-pub fn card(visit: &Visit<'_>, charging: &Charging) -> Markup {
+pub fn card(visit: &Visit<'_>, charging: &Charging) -> Html {
     html! {
         @if has_trouble(charging) {
             section #charging .card {
@@ -29,7 +29,7 @@ pub fn card(visit: &Visit<'_>, charging: &Charging) -> Markup {
 }
 
 /// Renders the time of the last call, or nothing if no application charges.
-pub fn last_call(visit: &Visit<'_>, charging: &Charging) -> Markup {
+pub fn last_call(visit: &Visit<'_>, charging: &Charging) -> Html {
     html! {
         @if charging.is_used() {
             p #last-call .note {
@@ -39,7 +39,7 @@ pub fn last_call(visit: &Visit<'_>, charging: &Charging) -> Markup {
     }
 }
 
-fn line(visit: &Visit<'_>, charging: &Charging, trouble: Trouble) -> Markup {
+fn line(visit: &Visit<'_>, charging: &Charging, trouble: Trouble) -> Html {
     let findings = charging.findings(trouble, |at| local_stamp(at, &visit.zone));
     html! {
         @if !findings.is_empty() {

@@ -3,7 +3,7 @@
 use axum::response::Response;
 use billing_explain::text::{bytes, clean, counted, grouped, span, tenths_of_ms};
 use billing_proto::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tonic::Status;
 
 use super::layout;
@@ -52,7 +52,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     Ok(layout::live(visit, "System", content))
 }
 
-fn members(visit: &Visit<'_>) -> Markup {
+fn members(visit: &Visit<'_>) -> Html {
     let node = &visit.node;
     let leads = node.role() == v1::NodeRole::Leader;
     html! {
@@ -94,7 +94,7 @@ fn members(visit: &Visit<'_>) -> Markup {
     }
 }
 
-fn this_node(node: &v1::GetStatusResponse) -> Markup {
+fn this_node(node: &v1::GetStatusResponse) -> Html {
     let free = bytes(node.disk_free_bytes);
     let size = bytes(node.disk_size_bytes);
     html! {

@@ -6,7 +6,7 @@ use billing_explain::fields::all_sums;
 use billing_explain::text::{clean, counted, customer_id, customer_name, grouped, money};
 use billing_proto::v1;
 use billing_types::limits::PAGE_MAX;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tonic::Status;
 
 use super::parts::{customer_url, empty};
@@ -21,7 +21,7 @@ const MAIN_SUMS: [&str; 3] = ["owed", "paid", "open"];
 
 /// Renders the sums of the selected invoices on all pages, for each currency. With more than
 /// [`TOTALLED_PAGES_MAX`] pages, renders a notice instead.
-pub async fn totals(visit: &Visit<'_>, selection: &Selection) -> Result<Markup, Status> {
+pub async fn totals(visit: &Visit<'_>, selection: &Selection) -> Result<Html, Status> {
     let mut totals = BTreeMap::<String, Vec<(&str, u128)>>::new();
     let mut token = String::new();
     let mut count = 0_u64;
@@ -82,7 +82,7 @@ pub async fn totals(visit: &Visit<'_>, selection: &Selection) -> Result<Markup, 
 /// Renders links to the first customers whose name begins with `text`, as typed or capitalized. An
 /// index finds these at once, while a scan of a large ledger takes many pages. Nothing is shown
 /// while the node builds that index.
-pub async fn beginning_with(visit: &Visit<'_>, text: &str) -> Markup {
+pub async fn beginning_with(visit: &Visit<'_>, text: &str) -> Html {
     let mut found = Vec::new();
     for name in [text.to_owned(), capitalized(text)] {
         let Ok(prefix) = customer_id(&name) else {

@@ -6,7 +6,7 @@ use billing_explain::balance::{debit_remark, entry_amount};
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::text::{clean, money};
 use billing_types::limits::{EVIDENCE_BYTES_MAX, TEXT_BYTES_MAX};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::buttons::{split_url, undo_url};
 use super::parts::banner;
@@ -20,7 +20,7 @@ use crate::words::entry_name;
 const DECIMALS_HINT: &str = "With its decimal places.";
 
 /// Renders the fields that the action needs, with the form's values.
-pub fn inputs(visit: &Visit<'_>, request: &Request<'_>) -> Markup {
+pub fn inputs(visit: &Visit<'_>, request: &Request<'_>) -> Html {
     let Request {
         action,
         form,
@@ -87,7 +87,7 @@ pub fn inputs(visit: &Visit<'_>, request: &Request<'_>) -> Markup {
     }
 }
 
-fn entry_choice(action: Action, state: &InvoiceFacts, form: &Form) -> Markup {
+fn entry_choice(action: Action, state: &InvoiceFacts, form: &Form) -> Html {
     let choices = action.entries_to_pick(state);
     html! {
         @if !choices.is_empty() {
@@ -118,7 +118,7 @@ fn entry_choice(action: Action, state: &InvoiceFacts, form: &Form) -> Markup {
     }
 }
 
-fn same_as_choice(state: &InvoiceFacts, form: &Form) -> Markup {
+fn same_as_choice(state: &InvoiceFacts, form: &Form) -> Html {
     let mut payments = Action::Join.entries_to_pick(state);
     payments.retain(|payment| !payment.is_void());
     html! {
@@ -138,7 +138,7 @@ fn same_as_choice(state: &InvoiceFacts, form: &Form) -> Markup {
     }
 }
 
-fn pending_choice(action: Action, state: &InvoiceFacts, form: &Form) -> Markup {
+fn pending_choice(action: Action, state: &InvoiceFacts, form: &Form) -> Html {
     html! {
         fieldset {
             legend { "Pending payment" }
@@ -154,7 +154,7 @@ fn pending_choice(action: Action, state: &InvoiceFacts, form: &Form) -> Markup {
 }
 
 /// Says that the void of a typed entry is an undo, or offers the undo if it must be confirmed.
-fn void_options(state: &InvoiceFacts, form: &Form) -> Markup {
+fn void_options(state: &InvoiceFacts, form: &Form) -> Html {
     let Some(recording) = recording_of(state, &form.entry) else {
         return html! {};
     };
@@ -182,7 +182,7 @@ fn void_options(state: &InvoiceFacts, form: &Form) -> Markup {
     }
 }
 
-fn purpose_choice(form: &Form) -> Markup {
+fn purpose_choice(form: &Form) -> Html {
     let answers = [
         (
             GIFT,
@@ -210,7 +210,7 @@ fn purpose_choice(form: &Form) -> Markup {
 }
 
 /// One amount for each stopped invoice, or else the other invoice and its amount.
-fn part_inputs(visit: &Visit<'_>, split: &Split, form: &Form) -> Markup {
+fn part_inputs(visit: &Visit<'_>, split: &Split, form: &Form) -> Html {
     let currency = split.payment.currency_code();
     let text = |minor: i64| money(minor.unsigned_abs().into(), currency);
     let holder = &split.holder;
@@ -263,7 +263,7 @@ fn part_inputs(visit: &Visit<'_>, split: &Split, form: &Form) -> Markup {
     }
 }
 
-fn amount_input(action: Action, state: &InvoiceFacts, form: &Form) -> Markup {
+fn amount_input(action: Action, state: &InvoiceFacts, form: &Form) -> Html {
     let (label, hint) = match action {
         Action::Charged => ("Amount", "Only if it is not that of the charge."),
         Action::Reopen => (
@@ -301,7 +301,7 @@ fn amount_input(action: Action, state: &InvoiceFacts, form: &Form) -> Markup {
     }
 }
 
-fn reference_input(action: Action, form: &Form) -> Markup {
+fn reference_input(action: Action, form: &Form) -> Html {
     let (label, hint) = match action {
         Action::Credit => ("Number of the credit note", "As in your books."),
         Action::Refund => (
@@ -328,7 +328,7 @@ fn reference_input(action: Action, form: &Form) -> Markup {
 }
 
 /// Renders the field for the text that the audit log keeps.
-pub fn reason_input(action: Action, reason: &str) -> Markup {
+pub fn reason_input(action: Action, reason: &str) -> Html {
     use Action::{Allow, Charged, Confirm, MarkPending, NotCharged};
     let asks_evidence = action.picks_pending()
         || matches!(action, Allow | Charged | NotCharged | MarkPending | Confirm);

@@ -10,7 +10,7 @@ use billing_explain::journal::refund_reason;
 use billing_explain::own_sum::sum_lines;
 use billing_explain::story;
 use billing_explain::text::{clean, customer_name};
-use maud::{Markup, html};
+use maud::{Html, html};
 use tonic::Status;
 
 use super::books::{both_books, entries, other_money};
@@ -93,7 +93,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
 }
 
 /// The customer, the due date, and what an application has said about its charge.
-fn facts(state: &InvoiceFacts) -> Markup {
+fn facts(state: &InvoiceFacts) -> Html {
     let customer = state.customer_id();
     let due = state.invoice_message().invoice.as_ref().map(due);
     let order = state.order.as_ref().map_or("", |order| &order.details);
@@ -118,7 +118,7 @@ fn facts(state: &InvoiceFacts) -> Markup {
 }
 
 /// The folded part for operators, with the full words of the worker and of the ledger.
-fn technical_details(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -> Markup {
+fn technical_details(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -> Html {
     let details = details(state)
         .into_iter()
         .filter(|(label, _)| !matches!(*label, "Customer" | "Due"));
@@ -137,7 +137,7 @@ fn technical_details(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -
     }
 }
 
-fn balance(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
+fn balance(visit: &Visit<'_>, state: &InvoiceFacts) -> Html {
     html! {
         section #balance .card {
             h2 { "Balance" }
@@ -158,7 +158,7 @@ fn balance(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
 }
 
 /// Renders the sum of an own invoice line by line, with its result in the last row.
-fn own_sum(state: &InvoiceFacts) -> Markup {
+fn own_sum(state: &InvoiceFacts) -> Html {
     html! {
         table #sum {
             tbody {
@@ -170,7 +170,7 @@ fn own_sum(state: &InvoiceFacts) -> Markup {
     }
 }
 
-async fn events(visit: &Visit<'_>, id: &str, state: &InvoiceFacts) -> Result<Markup, Status> {
+async fn events(visit: &Visit<'_>, id: &str, state: &InvoiceFacts) -> Result<Html, Status> {
     let token = visit.query.get("page");
     let page = visit.api.history(id, RECORDS_PER_PAGE, token).await?;
     let events = story::events_for(Audience::Clerk, &page.records, state, &visit.zone);

@@ -1,9 +1,9 @@
 //! The frame around every view. assets/page.js refreshes the elements with `data-live`.
 
-use axum::response::{Html, IntoResponse, Response};
+use axum::response::{IntoResponse, Response};
 use billing_explain::text::clean;
 use http::StatusCode;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use tonic::{Code, Status};
 
 use super::banners;
@@ -18,7 +18,7 @@ const NAVIGATION: [(&str, &str); 4] = [
 ];
 
 /// Renders a page with the cluster's banners, which the browser refreshes by itself.
-pub fn live(visit: &Visit<'_>, title: &str, content: Markup) -> Response {
+pub fn live(visit: &Visit<'_>, title: &str, content: Html) -> Response {
     let main = html! {
         div.freshness {
             span #connection role="status" {}
@@ -38,7 +38,7 @@ pub fn live(visit: &Visit<'_>, title: &str, content: Markup) -> Response {
 }
 
 /// As [`live`], but without refreshes: for a view that is slow to read in a large ledger.
-pub fn still(visit: &Visit<'_>, title: &str, content: Markup) -> Response {
+pub fn still(visit: &Visit<'_>, title: &str, content: Html) -> Response {
     let main = html! {
         div.freshness {
             span { "Read at " (visit.local_time(visit.now_ms)) ". This list does not update." }
@@ -52,7 +52,7 @@ pub fn still(visit: &Visit<'_>, title: &str, content: Markup) -> Response {
 
 /// Wraps `main` in the HTML document, with the menu and the footer. Without a `visit`, the page
 /// shows nothing about the cluster.
-pub fn page(visit: Option<&Visit<'_>>, code: StatusCode, title: &str, main: Markup) -> Response {
+pub fn page(visit: Option<&Visit<'_>>, code: StatusCode, title: &str, main: Html) -> Response {
     let document = html! {
         (DOCTYPE)
         html lang="en" {
@@ -81,12 +81,12 @@ pub fn page(visit: Option<&Visit<'_>>, code: StatusCode, title: &str, main: Mark
             }
         }
     };
-    (code, Html(document.into_string())).into_response()
+    (code, axum::response::Html(document.into_string())).into_response()
 }
 
 /// A ledger stays live after its first charge with real money. The banner speaks only of workers,
 /// because the ledger cannot know the mode of an application's own charge.
-fn test_mode(visit: &Visit<'_>) -> Markup {
+fn test_mode(visit: &Visit<'_>) -> Html {
     html! {
         div #test-mode data-live {
             @if !visit.ledger.live && visit.ledger.has_test_attempts {
@@ -96,7 +96,7 @@ fn test_mode(visit: &Visit<'_>) -> Markup {
     }
 }
 
-fn menu(visit: &Visit<'_>) -> Markup {
+fn menu(visit: &Visit<'_>) -> Html {
     let path = visit.url.split('?').next();
     html! {
         span #mode data-live {

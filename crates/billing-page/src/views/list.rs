@@ -5,7 +5,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use billing_explain::text::{clean, customer_name, grouped};
 use billing_proto::v1::{CollectionGroup, InvoiceStatus, ReportGroup};
 use billing_types::release::JOURNAL;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tonic::{Code, Status};
 
 use super::parts::{PAGE_ROWS, STATUSES, empty, pager};
@@ -155,7 +155,7 @@ async fn tabs(
     visit: &Visit<'_>,
     selection: &Selection,
     needs: Option<&[CollectionGroup]>,
-) -> Result<Markup, Status> {
+) -> Result<Html, Status> {
     // The node's status also counts the ids that are only leased, which no list shows.
     let workload = visit.site.workload().await?;
     let paid = count_in(&workload, InvoiceStatus::Paid);
@@ -192,7 +192,7 @@ async fn tabs(
     })
 }
 
-fn heading(visit: &Visit<'_>, title: &str) -> Markup {
+fn heading(visit: &Visit<'_>, title: &str) -> Html {
     let fields = FIELDS.map(|field| (field, visit.query.get(field)));
     html! {
         div.heading {
@@ -202,7 +202,7 @@ fn heading(visit: &Visit<'_>, title: &str) -> Markup {
     }
 }
 
-fn filter(visit: &Visit<'_>) -> Markup {
+fn filter(visit: &Visit<'_>) -> Html {
     let value = |name| visit.query.get(name);
     let kept = FIELDS
         .into_iter()
@@ -237,7 +237,7 @@ fn filter(visit: &Visit<'_>) -> Markup {
 }
 
 /// A row has all payments of its invoice, so the rows do not add up to the money of the period.
-fn movements_note(visit: &Visit<'_>) -> Markup {
+fn movements_note(visit: &Visit<'_>) -> Html {
     let days = ["from", "to"].map(|name| (name, visit.query.get(name)));
     html! {
         p #movements-note .note {
@@ -247,7 +247,7 @@ fn movements_note(visit: &Visit<'_>) -> Markup {
     }
 }
 
-fn rows(visit: &Visit<'_>, selection: &Selection, (invoices, next_token): &Page) -> Markup {
+fn rows(visit: &Visit<'_>, selection: &Selection, (invoices, next_token): &Page) -> Html {
     let token = visit.query.get("page");
     let unfinished = !next_token.is_empty() && invoices.len() < PAGE_ROWS as usize;
     html! {

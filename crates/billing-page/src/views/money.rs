@@ -6,7 +6,7 @@ use billing_explain::movements::signed_money;
 use billing_explain::text::{grouped, money, month_name, year_month};
 use billing_proto::v1::{CurrencyReport, GetReportResponse, ReportGroup};
 use jiff::{civil::Date, tz::TimeZone};
-use maud::{Markup, html};
+use maud::{Html, html};
 use tonic::Status;
 
 use super::{parts::empty, trends::collected};
@@ -71,7 +71,7 @@ impl<'a> Sum<'a> {
         )
     }
 
-    fn link(&self) -> Markup {
+    fn link(&self) -> Html {
         html! {
             a href=(self.url()) {
                 strong {
@@ -101,7 +101,7 @@ pub fn main_currency_first(mut report: GetReportResponse) -> GetReportResponse {
 
 /// Renders the sums, each with a link to its invoices. A node without sums says why, since an empty
 /// table would look like an answer.
-pub fn sums(visit: &Visit<'_>, report: &Result<GetReportResponse, Status>) -> Markup {
+pub fn sums(visit: &Visit<'_>, report: &Result<GetReportResponse, Status>) -> Html {
     html! {
         section #money .card {
             div.heading {
@@ -131,7 +131,7 @@ fn today_in_utc(visit: &Visit<'_>) -> Date {
 }
 
 /// Renders the money of the present month, with a link to its movements.
-fn this_month(visit: &Visit<'_>, report: &CurrencyReport) -> Markup {
+fn this_month(visit: &Visit<'_>, report: &CurrencyReport) -> Html {
     let month = year_month(today_in_utc(visit));
     let days = report
         .collected_by_day
@@ -148,7 +148,7 @@ fn this_month(visit: &Visit<'_>, report: &CurrencyReport) -> Markup {
 }
 
 /// One row for each currency, and one column for each group that has a sum.
-fn table(visit: &Visit<'_>, currencies: &[CurrencyReport]) -> Markup {
+fn table(visit: &Visit<'_>, currencies: &[CurrencyReport]) -> Html {
     let columns: Vec<_> = COLUMNS
         .into_iter()
         .filter(|group| {
@@ -185,7 +185,7 @@ fn table(visit: &Visit<'_>, currencies: &[CurrencyReport]) -> Markup {
 }
 
 /// One line for each group that most ledgers do not have.
-fn rare_sums(visit: &Visit<'_>, currencies: &[CurrencyReport]) -> Markup {
+fn rare_sums(visit: &Visit<'_>, currencies: &[CurrencyReport]) -> Html {
     let mut groups = vec![ReportGroup::Awaiting, ReportGroup::Gap];
     groups.extend(visit.ledger.live.then_some(ReportGroup::CollectedInTest));
     html! {

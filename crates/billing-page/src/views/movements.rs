@@ -4,7 +4,7 @@ use axum::response::Response;
 use billing_explain::movements::{Days, MovementRow, Total, UNDATED_NOTE, signed_money};
 use billing_explain::text::{clean, customer_name, grouped, month_name, year_month, zone_name};
 use jiff::{Timestamp, ToSpan, civil::Date};
-use maud::{Markup, html};
+use maud::{Html, html};
 use tonic::Status;
 
 use super::layout;
@@ -102,7 +102,7 @@ fn day_text(day: Option<Date>) -> String {
 }
 
 /// Some browsers show a month's input as a text field, so it has a placeholder and a pattern.
-fn chooser(days: &Days) -> Markup {
+fn chooser(days: &Days) -> Html {
     let month = days.month();
     let neighbour = |months: i32, name: &str| {
         let other = month.and_then(|month| month.checked_add(months.months()).ok());
@@ -134,7 +134,7 @@ fn chooser(days: &Days) -> Markup {
 }
 
 /// One row for each currency, and another for its test money. A part that is zero stays empty.
-fn totals_card(totals: &[Total]) -> Markup {
+fn totals_card(totals: &[Total]) -> Html {
     let parts: Vec<_> = PARTS
         .into_iter()
         .filter(|(_, sum)| totals.iter().any(|total| sum(total) != 0))
@@ -172,7 +172,7 @@ fn totals_card(totals: &[Total]) -> Markup {
     }
 }
 
-fn table(visit: &Visit<'_>, rows: &[MovementRow]) -> Markup {
+fn table(visit: &Visit<'_>, rows: &[MovementRow]) -> Html {
     html! {
         table #movements .figures {
             thead { tr {
@@ -184,7 +184,7 @@ fn table(visit: &Visit<'_>, rows: &[MovementRow]) -> Markup {
     }
 }
 
-fn table_row(visit: &Visit<'_>, row: &MovementRow) -> Markup {
+fn table_row(visit: &Visit<'_>, row: &MovementRow) -> Html {
     let movement = &row.movement;
     let customer = &movement.customer_id;
     let recorded = movement
@@ -214,6 +214,6 @@ fn table_row(visit: &Visit<'_>, row: &MovementRow) -> Markup {
     }
 }
 
-fn test_badge(is_test: bool) -> Markup {
+fn test_badge(is_test: bool) -> Html {
     html! { @if is_test { " " span.badge.warn { "Test" } } }
 }

@@ -10,7 +10,7 @@ use billing_explain::facts::InvoiceFacts;
 use billing_explain::journal::dispute_amount;
 use billing_explain::text::{clean, customer_name, date, grouped, time};
 use billing_proto::v1::{CollectionGroup, InvoiceStatus, PersonReason};
-use maud::{Markup, html};
+use maud::{Html, html};
 use tonic::Status;
 
 use super::charging::has_trouble;
@@ -44,7 +44,7 @@ fn total(groups: &[CollectionGroup]) -> String {
 }
 
 /// Renders the overview's card. After an error it says so, since no card would look like an answer.
-pub async fn card(visit: &Visit<'_>, read: &Result<Needs, Status>) -> Result<Markup, Status> {
+pub async fn card(visit: &Visit<'_>, read: &Result<Needs, Status>) -> Result<Html, Status> {
     let groups = read.as_ref().map_or(&[][..], |needs| &needs.groups);
     let has_steps = groups.len() <= STEPS_SHOWN_MAX;
     // The reasons take turns, so each names at least one invoice.
@@ -106,7 +106,7 @@ fn no_work(in_doubt: u64) -> String {
 }
 
 /// Renders the findings that no invoice shows, or nothing if there are none.
-fn findings_card(findings: &[String]) -> Markup {
+fn findings_card(findings: &[String]) -> Html {
     html! {
         @if !findings.is_empty() {
             section #findings .card {
@@ -138,7 +138,7 @@ fn sum_at_stake(state: &InvoiceFacts) -> String {
 }
 
 /// Renders one reason, with those of `invoices` that its group names.
-fn line(group: &CollectionGroup, invoices: &[InvoiceFacts], has_step: bool) -> Markup {
+fn line(group: &CollectionGroup, invoices: &[InvoiceFacts], has_step: bool) -> Html {
     let named = invoices.iter().filter(|state| {
         group
             .oldest_invoice_ids
@@ -169,7 +169,7 @@ fn line(group: &CollectionGroup, invoices: &[InvoiceFacts], has_step: bool) -> M
 }
 
 /// Renders a tab for each reason, and below them the meaning, sums and step of the `chosen` one.
-pub fn tabs(groups: &[CollectionGroup], chosen: PersonReason) -> Markup {
+pub fn tabs(groups: &[CollectionGroup], chosen: PersonReason) -> Html {
     let tab = |reason: PersonReason, name: &str, count: String| {
         html! {
             a href=(list_url(reason)) aria-current=[(reason == chosen).then_some("true")] {

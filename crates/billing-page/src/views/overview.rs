@@ -6,7 +6,7 @@ use billing_explain::charging::Charging;
 use billing_explain::text::grouped;
 use billing_proto::v1::InvoiceStatus;
 use billing_types::limits::ALL_PROVIDERS;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tonic::{Code, Status};
 
 use super::parts::status_url;
@@ -55,7 +55,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
 }
 
 /// A cluster before release 5 does not say which invoices need a person. Two statuses always do.
-async fn before_upgrade(visit: &Visit<'_>) -> Result<Markup, Status> {
+async fn before_upgrade(visit: &Visit<'_>) -> Result<Html, Status> {
     let advice = "billingd does not charge these until you decide.";
     let reviews = status_card(visit, InvoiceStatus::Review, advice).await?;
     let failed = status_card(visit, InvoiceStatus::Failed, advice).await?;
@@ -73,7 +73,7 @@ async fn status_card(
     visit: &Visit<'_>,
     status: InvoiceStatus,
     advice: &str,
-) -> Result<Markup, Status> {
+) -> Result<Html, Status> {
     let selection = Selection {
         status,
         ..Selection::default()

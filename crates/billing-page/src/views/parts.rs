@@ -6,7 +6,7 @@ use billing_explain::prose::is_technical;
 use billing_explain::story::Event;
 use billing_explain::text::{clean, customer_name, time};
 use billing_proto::v1::InvoiceStatus;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tonic::Status;
 
 use crate::visit::{Visit, url, version_of};
@@ -35,20 +35,20 @@ pub fn customer_url(customer_id: &str) -> String {
     url("/invoices", &[("customer", &customer_name(customer_id))])
 }
 
-pub fn badge(status: InvoiceStatus) -> Markup {
+pub fn badge(status: InvoiceStatus) -> Html {
     html! { span.badge data-status=(status_key(status)) { (status_name(status)) } }
 }
 
 /// Renders a notice with a title, a text and a button. `tone` is a class of the style sheet:
 /// `good`, `warn` or `bad`.
-pub fn banner(tone: &str, title: &str, text: &str, button: Markup) -> Markup {
+pub fn banner(tone: &str, title: &str, text: &str, button: Html) -> Html {
     html! {
         div.banner.(tone) data-key=(title) { p { strong { (title) } " " (clean(text)) } (button) }
     }
 }
 
 /// Renders a notice for each open dispute of the invoice.
-pub fn dispute_banners(state: &InvoiceFacts) -> Markup {
+pub fn dispute_banners(state: &InvoiceFacts) -> Html {
     html! {
         @for dispute in state.open_disputes() {
             (banner("bad", "A dispute is open.", &dispute_sentence(state, dispute), html! {}))
@@ -57,7 +57,7 @@ pub fn dispute_banners(state: &InvoiceFacts) -> Markup {
 }
 
 /// Renders events of an invoice, each with its time and the person who caused it.
-pub fn history(events: &[Event]) -> Markup {
+pub fn history(events: &[Event]) -> Html {
     html! {
         ol.history {
             @for event in events {
@@ -76,12 +76,12 @@ pub fn history(events: &[Event]) -> Markup {
 }
 
 /// Renders the notice that stands in for an empty list.
-pub fn empty(title: &str, text: &str) -> Markup {
+pub fn empty(title: &str, text: &str) -> Html {
     html! { p.empty { strong { (title) } " " (clean(text)) } }
 }
 
 /// An entry of a `dl`. Nothing if the value is empty.
-pub fn fact(name: &str, value: &str) -> Markup {
+pub fn fact(name: &str, value: &str) -> Html {
     html! { @if !value.is_empty() { div data-key=(name) { dt { (name) } dd { (clean(value)) } } } }
 }
 
@@ -91,8 +91,8 @@ pub fn fact(name: &str, value: &str) -> Markup {
 pub async fn costly(
     visit: &Visit<'_>,
     version: &str,
-    read: impl Future<Output = Result<Markup, Status>>,
-) -> Result<Markup, Status> {
+    read: impl Future<Output = Result<Html, Status>>,
+) -> Result<Html, Status> {
     let version = version_of((version, visit.zone.iana_name(), visit.local_time(0)));
     let content = if visit
         .shown_versions
@@ -107,7 +107,7 @@ pub async fn costly(
 }
 
 /// Links to the first and the next page. They keep the query's fields `kept`.
-pub fn pager(visit: &Visit<'_>, path: &str, kept: &[&str], next_token: &str) -> Markup {
+pub fn pager(visit: &Visit<'_>, path: &str, kept: &[&str], next_token: &str) -> Html {
     let link = |token: &str| {
         let fields = kept.iter().map(|name| (*name, visit.query.get(name)));
         url(path, &fields.chain([("page", token)]).collect::<Vec<_>>())

@@ -6,7 +6,7 @@ use billing_explain::text::clean;
 use billing_proto::Failure;
 use billing_types::Rejection;
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::parts::banner;
 use crate::error::ActionError;
@@ -22,7 +22,7 @@ const FIELD_LABELS: [(&str, &str); 3] = [
 ];
 
 /// Returns the HTTP status and the notice for an error. `currency` is the invoice's, or empty.
-pub fn explain(error: ActionError, currency: &str) -> (StatusCode, Markup) {
+pub fn explain(error: ActionError, currency: &str) -> (StatusCode, Html) {
     let conflict = |tone, title, text: &str| {
         let notice = banner(tone, title, text, html! {});
         (StatusCode::CONFLICT, notice)
@@ -102,7 +102,7 @@ fn split_outcome(saved: &[String], unsaved: &[String], failure: &Failure) -> Str
 }
 
 /// Renders `lead`, and then the cause. Folds a cause that the node has worded for operators.
-fn failure_notice(title: &str, lead: &str, failure: &Failure, currency: &str) -> Markup {
+fn failure_notice(title: &str, lead: &str, failure: &Failure, currency: &str) -> Html {
     let cause = sentence(&match failure {
         Failure::Rejected(rejection) => rejection_in_words(rejection, currency),
         Failure::NotApplied(status) | Failure::Unknown(status) => without_method(status.message()),

@@ -4,7 +4,7 @@ use billing_explain::charging::{self, Trouble};
 use billing_explain::text::{grouped, span};
 use billing_proto::v1::InvoiceStatus;
 use billing_types::InvoiceStatus::{Charging, Processing};
-use maud::{Markup, html};
+use maud::{Html, html};
 use tonic::Status;
 
 use super::charging::last_call;
@@ -17,7 +17,7 @@ pub async fn card(
     visit: &Visit<'_>,
     paused: bool,
     own_charges: &charging::Charging,
-) -> Result<Markup, Status> {
+) -> Result<Html, Status> {
     let site = visit.site;
     let workload = site.workload().await?;
     let now = Sample::new(&workload, &*site.env.clock);
@@ -67,7 +67,7 @@ fn obstacle(own_charges: &charging::Charging) -> Option<&'static str> {
 
 /// A run with an obstacle shows how many invoices are paid, because "100%" would read as a success.
 /// The legend links to no list: a list has all invoices of a status, and not only those of the run.
-fn progress(run: &Progress, has_obstacle: bool) -> Markup {
+fn progress(run: &Progress, has_obstacle: bool) -> Html {
     let parts: Vec<_> = PROCESSED
         .into_iter()
         .zip(run.processed)
@@ -109,7 +109,7 @@ fn progress(run: &Progress, has_obstacle: bool) -> Markup {
     }
 }
 
-fn pace(run: &Progress, per_minute: u64) -> Markup {
+fn pace(run: &Progress, per_minute: u64) -> Html {
     let peak = run.bars.iter().copied().max().unwrap_or(0);
     let minutes = run.chart_span.as_secs() / 60;
     html! {

@@ -4,14 +4,14 @@ use billing_explain::facts::InvoiceFacts;
 use billing_explain::schedule::next_attempt_in_ms;
 use billing_explain::text::{clean, span};
 use billing_proto::v1::InvoiceStatus;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::parts::{badge, customer_url};
 use crate::row::Row;
 use crate::visit::{Visit, invoice_url};
 
 /// Renders one row for each invoice, with its dates and payments.
-pub fn invoice_table(visit: &Visit<'_>, invoices: &[InvoiceFacts]) -> Markup {
+pub fn invoice_table(visit: &Visit<'_>, invoices: &[InvoiceFacts]) -> Html {
     html! {
         table.invoices {
             thead { tr { (first_headings()) th { "Date" } th { "Details" } } }
@@ -42,7 +42,7 @@ pub fn invoice_table(visit: &Visit<'_>, invoices: &[InvoiceFacts]) -> Markup {
 }
 
 /// Renders one line for each invoice, for the overview. The style sheet cuts long texts.
-pub fn short_table(visit: &Visit<'_>, invoices: &[InvoiceFacts]) -> Markup {
+pub fn short_table(visit: &Visit<'_>, invoices: &[InvoiceFacts]) -> Html {
     html! {
         table.invoices.short {
             thead { tr { (first_headings()) th { "Details" } } }
@@ -59,11 +59,11 @@ pub fn short_table(visit: &Visit<'_>, invoices: &[InvoiceFacts]) -> Markup {
     }
 }
 
-fn first_headings() -> Markup {
+fn first_headings() -> Html {
     html! { th { "Invoice" } th { "Customer" } th.number { "Amount" } th { "Status" } }
 }
 
-fn first_cells(visit: &Visit<'_>, state: &InvoiceFacts, row: &Row<'_>) -> Markup {
+fn first_cells(visit: &Visit<'_>, state: &InvoiceFacts, row: &Row<'_>) -> Html {
     html! {
         th scope="row" { a href=(invoice_url(row.id)) { (row.id) } }
         td {
@@ -78,12 +78,12 @@ fn first_cells(visit: &Visit<'_>, state: &InvoiceFacts, row: &Row<'_>) -> Markup
 
 /// Renders `Test` for an invoice in test mode, but only in a live ledger. In any other, every view
 /// says so already.
-pub fn test_badge(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
+pub fn test_badge(visit: &Visit<'_>, state: &InvoiceFacts) -> Html {
     html! { @if visit.ledger.live && state.is_test() { " " span.badge.warn { "Test" } } }
 }
 
 /// The reference of a payment. That of a payment at Stripe links to Stripe's dashboard.
-pub fn payment_link(state: &InvoiceFacts, payment: &str) -> Markup {
+pub fn payment_link(state: &InvoiceFacts, payment: &str) -> Html {
     html! {
         @if let Some(url) = stripe_url(state, payment) {
             a.external href=(url) target="_blank" rel="noreferrer"
@@ -112,7 +112,7 @@ fn stripe_url(state: &InvoiceFacts, payment: &str) -> Option<String> {
 }
 
 /// Says when a wait after a decline ends. The due date has its own cell.
-fn next_try(state: &InvoiceFacts, now_ms: u64) -> Markup {
+fn next_try(state: &InvoiceFacts, now_ms: u64) -> Html {
     let label = match state.api_status() {
         InvoiceStatus::InDoubt => "Next check in ",
         _ => "Next try in ",

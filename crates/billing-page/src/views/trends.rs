@@ -4,7 +4,7 @@
 use billing_explain::movements::signed_money;
 use billing_explain::text::{counted, money};
 use billing_proto::v1::{AgeTotal, CurrencyReport, DayTotal};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::visit::{Visit, url};
 
@@ -17,11 +17,13 @@ const CHART_HEIGHT: i128 = 100;
 const BAR_HEIGHT_MIN: i128 = 8;
 
 /// Renders both cards side by side, or nothing if neither has a sum.
-pub fn cards(visit: &Visit<'_>, currencies: &[CurrencyReport]) -> Markup {
+pub fn cards(visit: &Visit<'_>, currencies: &[CurrencyReport]) -> Html {
     let by_day = by_day(visit, currencies);
     let by_age = by_age(currencies);
     html! {
-        @if !(by_day.0.is_empty() && by_age.0.is_empty()) { div.trends { (by_day) (by_age) } }
+        @if by_day.is_some() || by_age.is_some() {
+            div.trends { (by_day.unwrap_or_default()) (by_age.unwrap_or_default()) }
+        }
     }
 }
 
@@ -35,18 +37,16 @@ pub fn collected(visit: &Visit<'_>, day: &DayTotal) -> i128 {
     i128::from(day.amount_minor) + i128::from(test)
 }
 
-fn by_day(visit: &Visit<'_>, currencies: &[CurrencyReport]) -> Markup {
+fn by_day(visit: &Visit<'_>, currencies: &[CurrencyReport]) -> Option<Html> {
     let charts: Vec<_> = currencies
         .iter()
         .map(|report| Chart::new(visit, report))
         .filter(|chart| chart.days.iter().any(|(_, minor)| *minor != 0))
         .collect();
-    let Some(first_chart) = charts.first() else {
-        return html! {};
-    };
+    let first_chart = charts.first()?;
     let first = first_chart.days.first().map_or("", |(day, _)| day);
     let last = first_chart.days.last().map_or("", |(day, _)| day);
-    html! {
+    Some(html! {
         section #by-day .card {
             div.heading {
                 h2 { "Collected by day" }
@@ -66,7 +66,7 @@ fn by_day(visit: &Visit<'_>, currencies: &[CurrencyReport]) -> Markup {
                 p.axis aria-hidden="true" { span { (first) } span { "today" } }
             }
         }
-    }
+    })
 }
 
 /// The amount of each day in one currency, the earliest first.
@@ -93,7 +93,7 @@ impl<'a> Chart<'a> {
     }
 
     /// One bar for each day. A day on which more went back than came in points down.
-    fn svg(&self) -> Markup {
+    fn svg(&self) -> Html {
         let amounts = self.days.iter().map(|(_, minor)| *minor);
         let top = amounts.clone().fold(0, i128::max);
         let range = (top - amounts.fold(0, i128::min)).max(1);
@@ -125,19 +125,17 @@ impl<'a> Chart<'a> {
 }
 
 /// One row for each currency with an open amount, and one column for each age that has any.
-fn by_age(currencies: &[CurrencyReport]) -> Markup {
+fn by_age(currencies: &[CurrencyReport]) -> Option<Html> {
     let rows: Vec<_> = currencies
         .iter()
         .filter(|report| report.open_by_age.iter().any(|age| age.amount_minor > 0))
         .collect();
-    let Some(ages) = rows.first().map(|report| &report.open_by_age) else {
-        return html! {};
-    };
+    let ages = &rows.first()?.open_by_age;
     let columns: Vec<_> = (0..ages.len())
         .filter(|nth| rows.iter().any(|report| age_total(report, *nth).is_some()))
         .map(|nth| (nth, age_name(&ages[nth], ages.get(nth + 1))))
         .collect();
-    html! {
+    Some(html! {
         section #by-age .card {
             div.heading {
                 h2 { "Unpaid by age" }
@@ -163,7 +161,7 @@ fn by_age(currencies: &[CurrencyReport]) -> Markup {
                 }
             }
         }
-    }
+    })
 }
 
 /// None: there is nothing of that age to collect in this currency.

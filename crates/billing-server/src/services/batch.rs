@@ -193,7 +193,7 @@ fn bytes_for_items(actor: &Actor) -> usize {
 fn packed_size(value: &impl Serialize) -> usize {
     // An item that cannot be measured gets its own command, whose encoding then fails with the
     // reason.
-    postcard::experimental::serialized_size(value).unwrap_or(BATCH_BYTES_MAX)
+    postcard::serialized_size(value).unwrap_or(BATCH_BYTES_MAX)
 }
 
 /// Splits the items, in order, into as few groups as possible of at most `bytes_max` each.

@@ -8,7 +8,7 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 use crate::codec::FolderSeed;
 use crate::error::is_lost;
@@ -71,6 +71,7 @@ impl CheckedBlocks {
 
     fn read_from(&self, file: &dyn StorageBackend, offset: u64, out: &mut [u8]) -> io::Result<()> {
         file.read(offset, out).map_err(|error| {
+            let error = io::Error::from(error);
             if is_lost(&error) {
                 self.damaged(format!("a block cannot be read: {error}"))
             } else {
@@ -85,9 +86,8 @@ impl CheckedBlocks {
 
     fn write_sums(&self, offset: u64, blocks: &[u8]) -> io::Result<()> {
         let sums = blocks.chunks(BLOCK_BYTES).flat_map(|block| self.sum(block));
-        self.0
-            .sums
-            .write(checksum_offset(offset), &sums.collect::<Vec<_>>())
+        let sums: Vec<u8> = sums.collect();
+        Ok(self.0.sums.write(checksum_offset(offset), &sums)?)
     }
 
     fn header_sum(&self) -> io::Result<[u8; SUM_BYTES]> {
@@ -126,16 +126,16 @@ impl CheckedBlocks {
     /// now on [`CheckedBlocks::has_sums`] is true at each start.
     pub fn trust(&self) -> io::Result<()> {
         self.0.is_trusted.store(true, Ordering::Relaxed);
-        self.0.sums.write(0, &self.header_sum()?.repeat(2))
+        Ok(self.0.sums.write(0, &self.header_sum()?.repeat(2))?)
     }
 }
 
 impl StorageBackend for CheckedBlocks {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.0.blocks.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.read_from(&*self.0.blocks, offset, out)?;
         if offset == 0 {
             return Ok(());
@@ -145,24 +145,26 @@ impl StorageBackend for CheckedBlocks {
         let mut blocks = out.chunks(BLOCK_BYTES).zip(sums.chunks(SUM_BYTES));
         match blocks.position(|(block, sum)| self.sum(block) != sum) {
             None => Ok(()),
-            Some(nth) => Err(self.damaged(format!(
-                "the block at byte {} does not match its checksum",
-                offset + (nth * BLOCK_BYTES) as u64
-            ))),
+            Some(nth) => Err(self
+                .damaged(format!(
+                    "the block at byte {} does not match its checksum",
+                    offset + (nth * BLOCK_BYTES) as u64
+                ))
+                .into()),
         }
     }
 
-    fn set_len(&self, length: u64) -> io::Result<()> {
+    fn set_len(&self, length: u64) -> Result<(), BackendError> {
         self.0.sums.set_len(checksum_offset(length))?;
         self.0.blocks.set_len(length)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.0.sums.sync_data()?;
         self.0.blocks.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         if offset > 0 {
             self.write_sums(offset, data)?;
         } else if self.0.is_trusted.load(Ordering::Relaxed) {

@@ -1,6 +1,6 @@
 //! Reads the whole archive in small steps, so that damage is found before a client needs the data.
 
-use redb::{ReadTransaction, TableDefinition};
+use redb::{ReadTransaction, ReadableTable, TableDefinition};
 
 use super::health::ArchiveStage;
 use super::names::{NAMES, NAMES_BY_KEY};

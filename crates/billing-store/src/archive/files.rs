@@ -58,7 +58,7 @@ impl ArchiveFiles for ArchiveFolder {
             .create(true)
             .truncate(false)
             .open(self.path.join(name))?;
-        Ok(Box::new(FileBackend::new(file).map_err(io::Error::other)?))
+        Ok(Box::new(FileBackend::new(file)))
     }
 
     fn exists(&self, name: &str) -> io::Result<bool> {

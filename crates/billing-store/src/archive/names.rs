@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use itertools::{Either, Itertools};
-use redb::{ReadOnlyTable, ReadTransaction, TableDefinition, WriteTransaction};
+use redb::{ReadOnlyTable, ReadTransaction, ReadableTable, TableDefinition, WriteTransaction};
 
 use super::open;
 use super::runs::{self, Entry, Run};

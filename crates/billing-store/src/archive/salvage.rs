@@ -21,7 +21,10 @@ const LEAF: u8 = 1;
 pub(crate) fn rows_at(file: &dyn StorageBackend, offset: u64) -> io::Result<Vec<(u64, Vec<u8>)>> {
     let read = |from: usize, length: usize| {
         let mut bytes = vec![0; length];
-        match file.read(offset + from as u64, &mut bytes) {
+        match file
+            .read(offset + from as u64, &mut bytes)
+            .map_err(io::Error::from)
+        {
             Ok(()) => Ok(Some(bytes)),
             Err(error) if is_lost(&error) => Ok(None),
             Err(error) => Err(error),

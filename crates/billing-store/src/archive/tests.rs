@@ -518,7 +518,8 @@ fn partly_compressed() -> Result<tempfile::TempDir, StoreError> {
 
 fn stored_chunk(archive: &Archive, number: u64) -> Result<Vec<u8>, StoreError> {
     archive.read(ArchiveStage::Salvaging, |transaction| {
-        let record = transaction.open_table(AUDIT)?.get(number)?;
+        let table = transaction.open_table(AUDIT)?;
+        let record = table.get(number)?;
         Ok(record.expect("it is stored").value().to_vec())
     })
 }

@@ -117,8 +117,7 @@ impl Invoices {
                     )));
                 }
             }
-            let frame = postcard::to_stdvec_cobs(&line).map_err(io::Error::other)?;
-            spool.write_all(&frame).map_err(spool_error)?;
+            write_line(&mut spool, &line).map_err(spool_error)?;
             if last_line.is_multiple_of(LINES_PER_PROGRESS) {
                 progress(last_line);
             }
@@ -297,14 +296,24 @@ fn new_spool(folder: &Path) -> SpooledTempFile {
     }
 }
 
+/// Appends the length of the encoded line, and then the line.
+fn write_line(spool: &mut impl Write, line: &ParsedLine) -> io::Result<()> {
+    let frame = postcard::to_vec(line).map_err(io::Error::other)?;
+    spool.write_all(&frame.len().to_ne_bytes())?;
+    spool.write_all(&frame)
+}
+
 fn next_line(spool: &mut impl BufRead) -> io::Result<Option<ParsedLine>> {
-    let mut frame = Vec::new();
-    match spool.read_until(0, &mut frame)? {
-        0 => Ok(None),
-        _ => postcard::from_bytes_cobs(&mut frame)
-            .map(Some)
-            .map_err(io::Error::other),
+    if spool.fill_buf()?.is_empty() {
+        return Ok(None);
     }
+    let mut length = [0; size_of::<usize>()];
+    spool.read_exact(&mut length)?;
+    let mut frame = vec![0; usize::from_ne_bytes(length)];
+    spool.read_exact(&mut frame)?;
+    postcard::from_bytes(&frame)
+        .map(Some)
+        .map_err(io::Error::other)
 }
 
 fn spool_error(error: io::Error) -> io::Error {

@@ -142,7 +142,7 @@ const CARD_COLUMNS_MIN: u16 = 40;
 fn empty_table() -> Table {
     let mut table = Table::new();
     table
-        .load_preset(presets::NOTHING)
+        .load_style(presets::NOTHING)
         .set_content_arrangement(ContentArrangement::Disabled);
     table
 }

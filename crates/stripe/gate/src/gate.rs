@@ -628,6 +628,10 @@ impl Gate {
     }
 
     /// Reads the customer's default payment method from the provider.
+    #[expect(
+        clippy::result_large_err,
+        reason = "the caller returns this `Chargeable` as it is"
+    )]
     async fn default_method(&self, bill: &Bill, payer: &Payer) -> Result<String, Chargeable> {
         let Some(customer) = &payer.provider_customer else {
             let why = format!(

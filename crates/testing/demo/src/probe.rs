@@ -35,7 +35,7 @@ impl Probe {
         let seen = Arc::clone(&successes);
         let options = AcquireOptions::default().ttl(TTL);
         let task = tokio::spawn(async move {
-            for number in 0u64.. {
+            for number in 0..u64::MAX {
                 let begun = Instant::now();
                 let invoice = format!("failover-probe-{number}");
                 if let Ok(lease) = client.acquire(&invoice, "failover-probe", options).await {

@@ -107,7 +107,7 @@ fn reply_digests(applied: &Applied) -> Vec<ReplyDigest> {
 }
 
 fn digest(reply: &impl Serialize) -> ReplyDigest {
-    let bytes = postcard::to_extend(reply, Vec::new()).expect("postcard encodes every reply");
+    let bytes = postcard::to_vec(reply).expect("postcard encodes every reply");
     shorten(blake3::hash(&bytes).as_bytes())
 }
 

@@ -483,7 +483,7 @@ fn action_of<'a>(
                 && account.question_about(line.id()) == Some(Question::OtherDebt);
             let amount = if lacks_amount { 0 } else { line.amount };
             // An entry that was undone and then corrected is undone with its correction.
-            Some((kind, Some(&posting.id), amount)).filter(|_| !line.was_retracted)
+            (!line.was_retracted).then_some((kind, Some(&posting.id), amount))
         }
         FactKind::Corrected { entry, amount, .. } if fact.origin == Origin::Operator => {
             let line = book.line(entry)?;

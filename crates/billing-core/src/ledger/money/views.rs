@@ -224,7 +224,7 @@ impl Ledger {
             reading.sums.map_or(reading.open, |sums| sums.total)
         });
         let raised = invoice.extension.rise.as_ref().map(|rise| rise.open.get());
-        let owed = Some(account.balance.owed).filter(|_| !self.needs_total(invoice, account));
+        let owed = (!self.needs_total(invoice, account)).then_some(account.balance.owed);
         let amounts = in_journal.chain(in_row).chain(raised).chain(owed);
         amounts.max().unwrap_or(0)
     }

@@ -189,7 +189,7 @@ impl Invoice {
     pub(super) fn joined_to(&self, id: &Reference) -> Option<&Reference> {
         let mut joined = self.joined_payments().into_iter();
         let (_, kept) = joined.find(|(second, _)| *second == id)?;
-        Some(kept).filter(|_| rule!(JoinedIdsAreOnePayment))
+        rule!(JoinedIdsAreOnePayment).then_some(kept)
     }
 
     /// Returns the id under which the ledger follows this payment: its own, unless it is a second one.

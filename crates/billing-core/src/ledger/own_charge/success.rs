@@ -266,7 +266,7 @@ impl Ledger {
             }
             return Ok(false);
         }
-        let attempt = invoice.attempt_of(&id).or(Some(number).filter(|_| is_own));
+        let attempt = invoice.attempt_of(&id).or(is_own.then_some(number));
         let report = Report::new(&id, attempt, Source::Person);
         self.record_status(
             invoice,

@@ -165,7 +165,7 @@ impl Invoice {
         let (first, _) = self.pending_payments().next()?;
         match self.unresolved_attempt() {
             Some(attempt) => self.pending_of(attempt.number),
-            None => Some(first).filter(|_| rule!(PresentedAgainBlocks)),
+            None => rule!(PresentedAgainBlocks).then_some(first),
         }
     }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use crate::audit::{AuditRecord, ChainHash, RecordFields, hash_of};
+use crate::decode_error::DecodeError;
 use crate::ids::InvoiceId;
 use crate::limits::AUDIT_CHUNK_RECORDS;
 use crate::reply::ArchivedAudit;
@@ -77,10 +78,9 @@ impl AuditChunk {
         let start = self.packed.len();
         self.packed.extend_from_slice(previous);
         // Fails only for a sequence of unknown length, which no record has.
-        let packed = postcard::to_extend(&index, std::mem::take(&mut self.packed))
-            .expect("an index is packed into memory");
-        let facts_at = packed.len();
-        self.packed = postcard::to_extend(facts, packed).expect("a record is packed into memory");
+        postcard::to_extend(&index, &mut self.packed).expect("an index is packed into memory");
+        let facts_at = self.packed.len();
+        postcard::to_extend(facts, &mut self.packed).expect("a record is packed into memory");
         let hash = hash_of(&self.packed[start..]);
         self.packed.copy_within(facts_at.., start);
         self.packed.truncate(self.packed.len() - (facts_at - start));
@@ -247,7 +247,7 @@ impl AuditLog {
 
     /// Appends the bytes that `packed` returned. Computes all hashes again, so damage changes the
     /// hash of the newest record.
-    pub fn push_packed(&mut self, mut packed: &[u8]) -> Result<(), postcard::Error> {
+    pub fn push_packed(&mut self, mut packed: &[u8]) -> Result<(), DecodeError> {
         while !packed.is_empty() {
             let (record, rest): (AuditRecord, _) = postcard::take_from_bytes(packed)?;
             self.push(&record.fields(), usize::MAX); // Sets the index and the hash.

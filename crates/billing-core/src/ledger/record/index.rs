@@ -321,7 +321,7 @@ impl Invoice {
     pub(super) fn index_entries(&self, now: ClusterTime) -> IndexEntries {
         let status = self.status();
         let mut entries = IndexEntries {
-            status: Some(status).filter(|_| !self.is_hidden()),
+            status: (!self.is_hidden()).then_some(status),
             lasting: !self.is_lease_only() || self.has_memory(),
             closing: self.object_to_close().is_some(),
             ..IndexEntries::default()

@@ -76,7 +76,7 @@ impl PackedInvoice {
     /// Returns the index entries of the invoice, which [`Invoice::may_be_packed`] limits to these.
     fn index_entries(&self) -> IndexEntries {
         IndexEntries {
-            status: Some(self.status).filter(|_| !self.is_hidden),
+            status: (!self.is_hidden).then_some(self.status),
             lasting: true,
             settled: Some(self.token_last),
             ..IndexEntries::default()

@@ -16,19 +16,20 @@ pub(super) struct PackedFields {
     extensions_start: usize,
 }
 
-fn append(bytes: Vec<u8>, value: &impl Serialize) -> Vec<u8> {
+fn append(bytes: &mut Vec<u8>, value: &impl Serialize) {
     // Fails only for a sequence of unknown length, which no record has.
-    postcard::to_extend(value, bytes).expect("a record is packed into memory")
+    postcard::to_extend(value, bytes).expect("a record is packed into memory");
 }
 
 impl PackedFields {
     pub fn of(invoice: &Invoice) -> Self {
-        let mut bytes = append(Vec::with_capacity(USUAL_BYTES_MAX), invoice);
+        let mut bytes = Vec::with_capacity(USUAL_BYTES_MAX);
+        append(&mut bytes, invoice);
         let notes_start = bytes.len();
-        bytes = append(bytes, &invoice.notes);
+        append(&mut bytes, &invoice.notes);
         let extensions_start = bytes.len();
         if let Some(extensions) = invoice.extensions() {
-            bytes = append(bytes, &extensions);
+            append(&mut bytes, &extensions);
         }
         Self {
             bytes: bytes.as_slice().into(),

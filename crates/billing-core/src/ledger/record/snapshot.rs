@@ -24,6 +24,7 @@ use super::packed::unpack;
 use super::state::{DueKey, IndexEntries, Invoice, Lane};
 use crate::audit::ChainHash;
 use crate::cow::CowMap;
+use crate::decode_error::{self, DecodeError};
 use crate::ids::{Evidence, InvoiceId, LedgerId, ProviderId};
 use crate::ledger::query::listing::Listing;
 use crate::ledger::{Config, Ledger, Scalars};
@@ -168,9 +169,7 @@ impl<W: Write> PartWriter<'_, W> {
     }
 
     fn append<T: Serialize>(&mut self, value: &T) -> io::Result<()> {
-        self.body =
-            postcard::to_extend(value, std::mem::take(&mut self.body)).map_err(io::Error::other)?;
-        Ok(())
+        postcard::to_extend(value, &mut self.body).map_err(io::Error::other)
     }
 
     fn close_if_full(&mut self, kind: PartKind) -> io::Result<()> {
@@ -216,10 +215,15 @@ fn read_part(from: &mut impl Read, body: &mut Vec<u8>) -> Result<PartKind, BadSn
     Ok(kind)
 }
 
+fn unreadable(what: &str, error: &DecodeError) -> BadSnapshot {
+    let why = decode_error::describe(error);
+    damaged(format!("{what} cannot be read: {why}"))
+}
+
 /// Reads the next record of a part.
 fn read_record<T: DeserializeOwned>(body: &mut &[u8]) -> Result<T, BadSnapshot> {
-    let (record, rest) = postcard::take_from_bytes(body)
-        .map_err(|error| damaged(format!("a record cannot be read: {error}")))?;
+    let (record, rest) =
+        postcard::take_from_bytes(body).map_err(|error| unreadable("a record", &error))?;
     *body = rest;
     Ok(record)
 }
@@ -493,8 +497,7 @@ fn read_parts(
             }
             PartKind::Audit => {
                 let pushed = loader.ledger.audit.push_packed(body);
-                pushed
-                    .map_err(|error| damaged(format!("an audit record cannot be read: {error}")))?;
+                pushed.map_err(|error| unreadable("an audit record", &error))?;
             }
             // No checksum covers the format.
             PartKind::End if format < Formats::of(loader.ledger.release).ledger => {
@@ -720,7 +723,7 @@ mod tests {
         let record: Vec<u8> = one.audit.packed().flatten().copied().collect();
         assert!(!record.is_empty());
         let mut bytes = FORMAT.to_le_bytes().to_vec();
-        let head = postcard::to_stdvec(&head).expect("packed");
+        let head = postcard::to_vec(&head).expect("packed");
         write_part(&mut bytes, PartKind::Head, &head).expect("written");
         let records = record.repeat(2 * AUDIT_CHUNK_RECORDS);
         write_part(&mut bytes, PartKind::Audit, &records).expect("written");

@@ -19,11 +19,11 @@ pub(crate) struct SlotFields {
 /// Returns a function that makes this change in an invoice's slot. The slot loses its queue.
 pub(crate) fn in_slot(change: impl Fn(&mut SlotFields)) -> impl Fn(&mut Invoice) {
     move |invoice| {
-        let bytes = postcard::to_allocvec(&invoice.slot).unwrap();
+        let bytes = postcard::to_vec(&invoice.slot).unwrap();
         let mut fields: SlotFields = postcard::from_bytes(&bytes).unwrap();
         fields.attempts = invoice.slot.attempts().to_vec();
         change(&mut fields);
-        invoice.slot = postcard::from_bytes(&postcard::to_allocvec(&fields).unwrap()).unwrap();
+        invoice.slot = postcard::from_bytes(&postcard::to_vec(&fields).unwrap()).unwrap();
         for attempt in fields.attempts {
             assert!(
                 invoice

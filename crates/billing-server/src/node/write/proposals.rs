@@ -202,8 +202,8 @@ impl ProposalQueue {
 }
 
 fn encode(actor: &Actor, command: &Command) -> Result<Vec<u8>, CallError> {
-    let bytes = Vec::with_capacity(COMMAND_BYTES_USUAL);
-    let bytes = postcard::to_extend(&(actor, command), bytes).map_err(|error| {
+    let mut bytes = Vec::with_capacity(COMMAND_BYTES_USUAL);
+    postcard::to_extend(&(actor, command), &mut bytes).map_err(|error| {
         CallError::not_applied(format!("the command cannot be encoded: {error}"))
     })?;
     if bytes.len() > BATCH_BYTES_MAX {

@@ -158,7 +158,7 @@ fn with(records: Vec<ArchivedRecord>, command: Command) -> Command {
 fn divide(command: Command, records: Vec<ArchivedRecord>) -> Vec<Command> {
     let records_bytes: usize = records.iter().map(|record| record.record.len()).sum();
     // Fails only for a sequence of unknown length, which no command has.
-    let command_bytes = postcard::to_allocvec(&command).map_or(0, |bytes| bytes.len());
+    let command_bytes = postcard::to_vec(&command).map_or(0, |bytes| bytes.len());
     let too_large = records_bytes + command_bytes > PART_BYTES_MAX;
     let halves = match &command {
         Command::AcquireLeases(items) if too_large && items.len() > 1 => {

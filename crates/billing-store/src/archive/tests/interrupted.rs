@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::atomic::AtomicU64;
 
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 use super::*;
 use crate::archive::files::ArchiveFiles;
@@ -48,31 +48,31 @@ impl<T> Failing<T> {
     fn count_write(&self) -> io::Result<()> {
         let one_less = |left: u64| left.checked_sub(1);
         self.writes_left
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, one_less)
             .map(drop)
             .map_err(|_| io::ErrorKind::StorageFull.into())
     }
 }
 
 impl StorageBackend for Failing<Box<dyn StorageBackend>> {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.inner.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.inner.read(offset, out)
     }
 
-    fn set_len(&self, length: u64) -> io::Result<()> {
+    fn set_len(&self, length: u64) -> Result<(), BackendError> {
         self.count_write()?;
         self.inner.set_len(length)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.count_write()
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.count_write()?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.count_write()?;
         self.inner.write(offset, data)
     }

@@ -158,7 +158,7 @@ impl LocalLedger for Desk {
         let one_less = |left: u64| left.checked_sub(1);
         let lose = self
             .lost_answers
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, one_less);
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, one_less);
         match lose {
             Ok(_) => Err(Failure::Unknown(Status::unknown("lost on purpose"))),
             Err(_) => result.map_err(Failure::Rejected),

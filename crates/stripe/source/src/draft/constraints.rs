@@ -191,11 +191,12 @@ fn checks(sql: &str) -> Vec<&str> {
 fn literals(sql: &str) -> Vec<String> {
     let pieces: Vec<_> = sql.split('\'').collect();
     let mut values: Vec<String> = Vec::new();
-    for pair in pieces.chunks_exact(2) {
+    let (pairs, _) = pieces.as_chunks();
+    for &[outside, inside] in pairs {
         match values.last_mut() {
             // Nothing stands between the two quotes of an escaped one.
-            Some(value) if pair[0].is_empty() => value.extend(["'", pair[1]]),
-            Some(_) | None => values.push(pair[1].to_owned()),
+            Some(value) if outside.is_empty() => value.extend(["'", inside]),
+            Some(_) | None => values.push(inside.to_owned()),
         }
     }
     values

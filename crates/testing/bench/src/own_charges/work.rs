@@ -114,7 +114,7 @@ impl Invoices {
     fn take_new(&self, until: u64) -> Option<u64> {
         let following = |next| (next < until).then_some(next + 1);
         self.next
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, following)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, following)
             .ok()
     }
 }

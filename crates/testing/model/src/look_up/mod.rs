@@ -396,7 +396,7 @@ impl Model for LookUpModel {
         if state.ledger.is_paid() {
             return;
         }
-        for who in 0..HOLDERS {
+        for (who, holder) in state.holders.iter().enumerate() {
             steps.extend([
                 Begin { who },
                 Send { who },
@@ -407,7 +407,7 @@ impl Model for LookUpModel {
                 [Outcome::NotSent, Outcome::Unknown].map(|outcome| GivesUp { who, outcome }),
             );
             steps.extend([true, false].map(|is_accepted| Arrives { who, is_accepted }));
-            if state.holders[who].payment.is_none() {
+            if holder.payment.is_none() {
                 continue;
             }
             steps.extend([Status::Succeeded, Status::Failed].map(|status| Decides { who, status }));

@@ -407,9 +407,9 @@ impl Model for OwnChargeModel {
             steps.extend([RequestLost { who }, DeclinesAfterUnknown { who }]);
             steps.extend([Naming::NoId, Naming::Id].map(|naming| Finish { who, naming }));
         }
-        for at in 0..ATTEMPTS {
+        for (at, book) in state.books.iter().enumerate() {
             steps.extend([Drains { at }, KeyGrowsOld { at }, KeyForgotten { at }]);
-            for charge in 0..state.books[at].charges {
+            for charge in 0..book.charges {
                 let namings = [Naming::NoId, Naming::Id, Naming::OtherName];
                 steps.extend(namings.map(|naming| ReportFound { at, charge, naming }));
             }

@@ -59,7 +59,7 @@ impl Logs {
             let bytes = std::fs::read(path).context("the log of a run")?;
             logs.push(postcard::from_bytes(&bytes).context("the log of a run")?);
         }
-        std::fs::write(&self.file, postcard::to_extend(&logs, Vec::new())?)
+        std::fs::write(&self.file, postcard::to_vec(&logs)?)
             .with_context(|| format!("cannot write {}", self.file.display()))?;
         let entries: usize = logs.iter().map(|log| log.entries.len()).sum();
         println!("logs={} entries={entries}", logs.len());

@@ -209,7 +209,7 @@ fn run_seed(run: &Run) -> anyhow::Result<bool> {
     }
     if let (Some((path, recorder)), Ok(())) = (recorder, &ended) {
         let log = recorder.finish(format!("{} {}", scenario.name, run.seed))?;
-        std::fs::write(path, postcard::to_extend(&log, Vec::new())?)
+        std::fs::write(path, postcard::to_vec(&log)?)
             .with_context(|| format!("the log cannot be written to {}", path.display()))?;
     }
     if let Err(error) = &ended {

@@ -1,5 +1,5 @@
-//! Creates a database server's data folder once for all tests. Copying the folder takes an eighth
-//! of the CPU time of creating it, or less.
+//! Creates a database server's data folder once for each test program. Copying the folder takes an
+//! eighth of the CPU time of creating it, or less.
 
 use std::{
     fs,

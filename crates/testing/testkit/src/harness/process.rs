@@ -25,14 +25,15 @@ pub const HTTP_LISTEN: &str = "BILLINGD_HTTP_LISTEN";
 /// The variable for `--leader-timeout`. A test that wants probes passes the flag.
 const LEADER_TIMEOUT: &str = "BILLINGD_LEADER_TIMEOUT";
 
-/// Finds the program `name` beside the running program, or one folder above a test program.
+/// Finds the program `name` beside the running program, or in a test program's profile folder.
 pub fn binary(name: &str) -> Result<PathBuf> {
     let here = std::env::current_exe().context("cannot find my own program file")?;
+    // Cargo puts a test program into `build/<package>/<hash>/out` of that folder.
+    let is_test = here.parent().is_some_and(|folder| folder.ends_with("out"));
     here.ancestors()
-        .skip(1)
-        .take(2)
+        .nth(if is_test { 5 } else { 1 })
         .map(|folder| folder.join(name))
-        .find(|path| path.is_file())
+        .filter(|path| path.is_file())
         .with_context(|| {
             format!(
                 "{name} is not beside {}: build it first (`make build`, or `make test` for tests)",

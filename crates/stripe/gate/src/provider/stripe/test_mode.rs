@@ -75,5 +75,6 @@ pub fn refund(payment: &str, amount: Option<u64>) -> HttpRequest {
 /// Returns the id of the object in a successful response.
 pub fn id_in(response: &HttpResponse) -> Option<String> {
     let object: serde_json::Value = serde_json::from_slice(&response.body).ok()?;
-    Some(object["id"].as_str()?.to_owned()).filter(|_| response.status.is_success())
+    let id = object["id"].as_str()?;
+    response.status.is_success().then(|| id.to_owned())
 }
