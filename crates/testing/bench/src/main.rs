@@ -129,6 +129,10 @@ async fn main() -> ExitCode {
 }
 
 async fn run(args: &Args) -> Result<()> {
+    // Our allocator has switched huge pages off for this process. etcd and the other programs that
+    // we compare with would inherit that.
+    #[cfg(target_os = "linux")]
+    rustix::thread::disable_transparent_huge_pages(false).context("cannot allow huge pages")?;
     let common = &args.common;
     std::fs::create_dir_all(&common.folder)
         .with_context(|| format!("cannot make {}", common.folder.display()))?;
