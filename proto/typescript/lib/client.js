@@ -90,6 +90,13 @@ function refuseOtherRuntimes() {
   throw new BillingdError(`this client needs Node: on the runtime ${runtime}, ${why}`);
 }
 
+/** npm only warns of an older Node, where a missing function would fail in the middle of a charge. */
+function refuseOlderNode() {
+  const { node } = process.versions;
+  if (Number.parseInt(node, 10) >= 26) return;
+  throw new BillingdError(`this client needs Node 26 or later, and this is ${node}`);
+}
+
 /** @implements {api.Client} */
 class Client {
   #nodes;
@@ -104,6 +111,7 @@ class Client {
    */
   constructor(endpoints, options) {
     refuseOtherRuntimes();
+    refuseOlderNode();
     const given = check.options(options, {
       ledger: optional(check.headerValue),
       holder: optional(check.id),

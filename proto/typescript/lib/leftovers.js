@@ -11,7 +11,7 @@ const { timers } = require("./builtins.js");
 const { promiseHooks } = require("./builtins.js").v8;
 
 /**
- * A promise, a timer or a child process, with the stack of the code that has made it.
+ * A promise, a timer, a child process or a request of `fetch`, with the stack that has made it.
  * @typedef {object} Work
  * @property {string} type
  * @property {{ hasRef?(): boolean, _destroyed?: boolean }} resource
@@ -33,12 +33,31 @@ let stopPromiseHook;
 
 // A signal's reason can end any wait. These errors are known to have closed a request of `fetch`.
 const fetchErrors = new WeakSet();
-const failedFetches = channel("undici:request:error");
+
+/** @param {unknown} message */
+function onFetch(message) {
+  currentWatch.getStore()?.add("FETCH", Object(message).request, onFetch);
+}
+
+/** @param {unknown} message */
+function onAnsweredFetch(message) {
+  const { request, response } = Object(message);
+  // After an interim response, such as 102, the provider is still at work.
+  if (response.statusCode >= 200) onSettled(request);
+}
 
 /** @param {unknown} message */
 function onFailedFetch(message) {
-  fetchErrors.add(Object(Object(message).error));
+  const { request, error } = Object(message);
+  onSettled(request);
+  fetchErrors.add(Object(error));
 }
+
+const fetchListeners = new Map([
+  [channel("undici:request:create"), onFetch],
+  [channel("undici:request:headers"), onAnsweredFetch],
+  [channel("undici:request:error"), onFailedFetch],
+]);
 
 const resourceHook = createHook({
   init: function init(_id, type, _trigger, resource) {
@@ -56,9 +75,9 @@ function onPromise(promise, parent) {
   if (parent) currentWatch.getStore()?.add("PROMISE", promise, onPromise);
 }
 
-/** @param {Promise<unknown>} promise */
-function onSettled(promise) {
-  watchOf.get(promise)?.work.delete(promise);
+/** @param {object} resource */
+function onSettled(resource) {
+  watchOf.get(resource)?.work.delete(resource);
 }
 
 /**
@@ -68,7 +87,7 @@ function onSettled(promise) {
  */
 function isLeftover({ type, resource, stack }) {
   if (resource._destroyed || (resource.hasRef && !resource.hasRef())) return false;
-  if (type === "PROCESSWRAP") return true;
+  if (type === "PROCESSWRAP" || type === "FETCH") return true;
   const frames = String(stack).split("\n").slice(1);
   const plumbing = /node:(internal\/)?(async_hooks|promise_hooks|timers)|\(<anonymous>\)/;
   const maker = frames.find((frame) => !plumbing.test(frame)) ?? "";
@@ -86,7 +105,7 @@ class Watch {
     if (watchesOpen === 0) {
       stopPromiseHook = promiseHooks.createHook({ init: onPromise, settled: onSettled });
       resourceHook.enable();
-      failedFetches.subscribe(onFailedFetch);
+      for (const [events, listener] of fetchListeners) events.subscribe(listener);
     }
     watchesOpen += 1;
   }
@@ -124,7 +143,7 @@ class Watch {
     if (watchesOpen === 0) {
       stopPromiseHook?.();
       resourceHook.disable();
-      failedFetches.unsubscribe(onFailedFetch);
+      for (const [events, listener] of fetchListeners) events.unsubscribe(listener);
     }
   }
 }

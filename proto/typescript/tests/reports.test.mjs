@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { randomUUID } from "node:crypto";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { EventEmitter, once } from "node:events";
 import { get } from "node:http";
 import { test } from "node:test";
@@ -128,6 +129,50 @@ test("one send's leftovers do not count for another that runs at the same time",
     ended,
     sends.map((send) => Object.values(ENDED).includes(send)),
   );
+});
+
+test("a send that does not await its fetch may go on, even if it says not sent", async () => {
+  for (const outcome of [Unknown(), NotSent()]) {
+    /** @type {PromiseWithResolvers<import("node:http").ServerResponse>} */
+    const arrival = Promise.withResolvers();
+    const slowProvider = await serve((_, response) => arrival.resolve(response));
+    let reply;
+    const report = await reportAfter(() => {
+      reply = fetch(slowProvider, { method: "POST", body: "{}" });
+      return outcome;
+    });
+    (await arrival.promise).end();
+    await reply;
+    assert.deepEqual([report.outcome, report.function_ended], ["unknown", false]);
+  }
+});
+
+test("an interim response does not end a fetch", async (t) => {
+  /** @type {PromiseWithResolvers<import("node:http").ServerResponse>} */
+  const arrival = Promise.withResolvers();
+  const slowProvider = await serve((_, response) => {
+    response.writeProcessing();
+    arrival.resolve(response);
+  });
+  const interim = Promise.withResolvers();
+  subscribe("undici:request:headers", interim.resolve);
+  t.after(() => unsubscribe("undici:request:headers", interim.resolve));
+  let reply;
+  const report = await reportAfter(async () => {
+    reply = fetch(slowProvider, { method: "POST", body: "{}" });
+    await interim.promise;
+    return Unknown();
+  });
+  (await arrival.promise).end();
+  await reply;
+  assert.equal(report.function_ended, false);
+});
+
+test("the client refuses an older Node before any charge", (t) => {
+  const { node: version } = process.versions;
+  t.after(() => Object.defineProperty(process.versions, "node", { value: version }));
+  Object.defineProperty(process.versions, "node", { value: "24.11.0" });
+  assert.throws(() => connect(node.endpoint), /needs Node 26 or later, and this is 24\.11\.0/);
 });
 
 test("a send that leaves a timer or a child process may go on", async (t) => {
