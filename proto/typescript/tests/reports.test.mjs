@@ -155,8 +155,12 @@ test("an interim response does not end a fetch", async (t) => {
     arrival.resolve(response);
   });
   const interim = Promise.withResolvers();
-  subscribe("undici:request:headers", interim.resolve);
-  t.after(() => unsubscribe("undici:request:headers", interim.resolve));
+  /** @param {unknown} message */
+  const onHeaders = (message) => {
+    if (Object(message).response.statusCode === 102) interim.resolve(true);
+  };
+  subscribe("undici:request:headers", onHeaders);
+  t.after(() => unsubscribe("undici:request:headers", onHeaders));
   let reply;
   const report = await reportAfter(async () => {
     reply = fetch(slowProvider, { method: "POST", body: "{}" });
