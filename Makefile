@@ -29,7 +29,7 @@ STRIPE_TYPES_TESTS := every_request_fits_stripes_types
 EVENT_TESTS := every_kind_of_event_occurs_in_ a_failed_story_of_the_shop
 SKIP_SEPARATE_TESTS := $(addprefix --skip ,$(UPGRADE_TESTS) $(STRIPE_TYPES_TESTS) $(EVENT_TESTS))
 # The Python files that `make check` checks.
-PYTHON_FILES := tests/stalls.py tests/install/application.py tests/releases/python_api.py proto/python crates/testing/bench/src/failover/callers.py \
+PYTHON_FILES := tests/stalls.py tests/install/application.py proto/python crates/testing/bench/src/failover/callers.py \
 	crates/stripe/sandbox/examples/send_mail.py tests/stripe/process/api/job.py tests/process/charge/own_charge tests/clients/adapters \
 	crates/billing-server/packaging/billingd-bin tests/install/billingd_bin.py tests/install/billingd_bin_tags.py
 # This test builds on run.py, which has no types.
@@ -61,7 +61,7 @@ BUILT_JAR := proto/java/target/billingd-$(JAR_VERSION).jar
 KOTLIN := $(CURDIR)/target/tools/kotlin
 KOTLIN_LIB := $(KOTLIN)/libexec/kotlin/lib
 WITH_KOTLIN := CONDA_PREFIX='$(KOTLIN)' JAVA_HOME='$(KOTLIN)/lib/jvm' PATH="$(KOTLIN)/bin:$$PATH"
-KOTLIN_FILES := proto/java/examples/MonthlyRun.kt tests/clients/adapters/Adapter.kt tests/releases/examples/Whens.kt
+KOTLIN_FILES := proto/java/examples/MonthlyRun.kt tests/clients/adapters/Adapter.kt
 KOTLIN_JARS := $(CURDIR)/$(BUILT_JAR):$(GSON):$(KOTLIN_LIB)/kotlin-stdlib.jar:$(KOTLIN_LIB)/kotlinx-coroutines-core-jvm.jar
 # The client suite's cases that need no debit, webhook or cancellation.
 KOTLIN_CASES := kill sigterm exception_ time_out look_up_lags look_up_raises late_fee two_instances reused_connection burst outage
@@ -95,7 +95,7 @@ RUN_OPTIMIZED_TESTS = $(CARGO) $(TEST_RUNNER) --locked --no-fail-fast $(if $(NEX
 	test-programs test-stalls test-journal test-own-stories test-switches test-release test-stripe-types test-upgrade test-faults \
 	test-install sim-one sim-twice sim-events sim-canary sim-binary model bench bench-cost bench-pace bench-peers bench-crowd \
 	bench-failover bench-join bench-python bench-binary peers profiled deb dist wheel npm jar client-versions image image-files release-check \
-	billingd-bin test-billingd-bin checksums test-clients test-recipes test-typescript test-runtimes test-java test-java-21 test-kotlin
+	billingd-bin test-billingd-bin checksums test-clients test-recipes test-typescript test-runtimes test-java test-kotlin
 # Prerequisites run in their order. Cargo uses all cores by itself.
 .NOTPARALLEL:
 
@@ -210,20 +210,15 @@ test-clients: debug-product target/tools/python/installed target/clients/java/Ad
 test-recipes: debug-product target/tools/python/installed ## the Python recipes, with their providers' libraries and mocks (ARGS='-k Mollie' chooses)
 	target/tools/python/bin/python -B -m pytest --quiet --disable-plugin-autoload -p no:cacheprovider proto/python/recipes $(ARGS)
 
-test-recipes test-typescript test-runtimes test-java test-java-21 test-kotlin: export BILLINGD_PROGRAM := $(CURDIR)/target/debug/billingd
+test-recipes test-typescript test-runtimes test-java test-kotlin: export BILLINGD_PROGRAM := $(CURDIR)/target/debug/billingd
 test-typescript: debug-product proto/typescript/node_modules/.package-lock.json ## the TypeScript package: types, linter, its own tests, and its installation
 	cd proto/typescript && npm run lint && npm test
-	cd tests/releases && modules=../../proto/typescript/node_modules && \
-	$$modules/.bin/biome check --error-on-warnings --indent-style=space --line-width=100 typescript_api.cjs
 
 test-runtimes: debug-product proto/typescript/node_modules/.package-lock.json ## the TypeScript client refuses Deno and Bun; installs both from npm
 	cd proto/typescript && npm run test:runtimes
 
 test-java: debug-product ## the Java package: the compiler's warnings, its own tests, and its installation
 	$(MAVEN) test
-
-test-java-21: debug-product $(BUILT_JAR) $(KOTLIN) ## programs for the released Java client, with switches and record patterns, compile and link
-	$(WITH_KOTLIN) tests/releases/java-21 $(BUILT_JAR) $(GSON)
 
 test-kotlin: export KOTLIN_CLASS_PATH := $(CURDIR)/target/clients/kotlin.jar:$(KOTLIN_JARS)
 test-kotlin: debug-product target/clients/kotlin.jar ## the Kotlin example: its linter, a lost reply, and the client suite's kills

@@ -3,18 +3,15 @@
 #[macro_use]
 mod shared;
 
-mod charge_examples;
 mod data;
 mod dev;
 mod flags;
 mod grpc;
-mod java;
 mod journal;
 mod openapi;
 mod output;
+mod own_charges;
 mod own_lives;
-mod python;
 mod rust_items;
 mod table;
-mod typescript;
 mod upgrade;

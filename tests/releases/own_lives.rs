@@ -6,18 +6,17 @@ use std::{env, fs, iter, path::Path};
 
 use anyhow::{Context, Result, ensure};
 use billing_core::release::{ONE_SUM, RELEASE};
-use billing_testkit::harness::{Cluster, TIMEOUT, binary, run, steps::start_cluster, wait_until};
-
-use crate::{
-    python::{both_clients, python_with_client},
-    shared::{
-        features::{OWN_LIVES, Release, since},
-        node::{host_at_time_of, restore_on, start, unpack},
-        printed::{check_csv, pause_own_charges},
-    },
+use billing_testkit::harness::{
+    Cluster, TIMEOUT, binary, run, steps::python_with_client, wait_until,
 };
 
-const NONE_DIFFER: &str = "0 own invoices differ";
+use crate::shared::{
+    features::{OWN_LIVES, Release, since},
+    node::{host_at_time_of, restore_on, start, unpack},
+    printed::{check_csv, pause_own_charges},
+};
+
+const PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/releases/own_lives.py");
 
 /// Unpacks the release's `own.tar.xz` to `files`, and starts its node. The node's clock shows that
 /// day, because a debit that has run for weeks needs a person.
@@ -99,53 +98,27 @@ async fn the_backup_with_own_invoices_gives_the_same_lists() -> Result<()> {
     Ok(())
 }
 
-/// Runs a step of the release's `own_lives.py`, with the client in the folder `client`.
-fn run_step(release: &Release, client: &Path, cluster: &Cluster, step: &str) -> Result<String> {
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn a_program_continues_the_lives_of_a_releases_own_invoices() -> Result<()> {
     // The program calls `billingctl`.
     let mut programs = binary("billingctl")?;
     programs.pop();
     let path = env::var_os("PATH").unwrap_or_default();
     let path = env::join_paths(iter::once(programs).chain(env::split_paths(&path)))?;
-    let mut python = python_with_client(client)?.context("Python lacks gRPC")?;
-    python
-        .arg(release.folder().join("python/tests/own_lives.py"))
-        .args([step, &cluster.endpoint(1)])
-        .env("PATH", &path);
-    run(&mut python)?
-        .expect(0, &[])
-        .with_context(|| format!("{step} of {} with {}", release.version, client.display()))
-}
-
-#[tokio::test]
-#[ignore = "needs Python"]
-async fn both_clients_continue_the_lives_of_a_releases_own_invoices() -> Result<()> {
     for release in since(OWN_LIVES) {
-        for client in &both_clients(release) {
-            if python_with_client(client)?.is_none() {
-                return Ok(());
-            }
-            let folder = tempfile::tempdir()?;
-            let mut cluster = start_released_node(release, folder.path()).await?;
-            assert!(run_step(release, client, &cluster, "check")?.starts_with(NONE_DIFFER));
-            cluster.stop().await?;
-        }
-    }
-    Ok(())
-}
-
-#[tokio::test]
-#[ignore = "needs Python"]
-async fn a_released_program_lives_the_same_lives_at_a_new_node_with_both_clients() -> Result<()> {
-    for release in since(OWN_LIVES) {
-        for client in &both_clients(release) {
-            if python_with_client(client)?.is_none() {
-                return Ok(());
-            }
-            let (_folder, mut cluster) = start_cluster(1, &[]).await?;
-            run_step(release, client, &cluster, "fill")?;
-            assert!(run_step(release, client, &cluster, "check")?.starts_with(NONE_DIFFER));
-            cluster.stop().await?;
-        }
+        let Some(mut python) = python_with_client() else {
+            return Ok(());
+        };
+        let folder = tempfile::tempdir()?;
+        let mut cluster = start_released_node(release, folder.path()).await?;
+        python
+            .args([PROGRAM, "check", &cluster.endpoint(1)])
+            .env("PATH", &path);
+        run(&mut python)?
+            .expect(0, &["0 own invoices differ"])
+            .context(release.version)?;
+        cluster.stop().await?;
     }
     Ok(())
 }

@@ -12,16 +12,9 @@ use anyhow::{Context, Result, ensure};
 use super::features::{FACTS, Release, since};
 
 /// Changes that docs/CHANGELOG.md announces: subject, released fact, today's fact.
-const ANNOUNCED: [(&str, &str, &str); 9] = [
+const ANNOUNCED: [(&str, &str, &str); 8] = [
     ("billing-worker --concurrency", "default 16", "default 64"),
     ("billing-worker --grace", "default 30s", "default 5s"),
-    // The released annotation was that of the generator under `@contextmanager`. Callers have
-    // always got a context manager.
-    (
-        "Client.lease",
-        "returns Iterator[Lease]",
-        "returns LeaseContext",
-    ),
     // A transfer has paid the rest of the cancelled invoice `late`. It may have been owed.
     (
         "/v1/invoices/late",

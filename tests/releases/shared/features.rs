@@ -8,16 +8,12 @@ pub const ARCHIVE: u32 = 2;
 pub const FACTS: u32 = 2;
 /// The first number with the HTTP API, `billingctl dev` and bundles.
 pub const HTTP_API: u32 = 3;
-/// The first number with the Python client.
-pub const PYTHON_CLIENT: u32 = 4;
 /// The first number with the HTTP routes for leases.
 pub const HTTP_LEASES: u32 = 5;
 /// The first number with own charges.
 pub const OWN_CHARGES: u32 = 6;
 /// The first number with pending payments, later news and changes of an own invoice.
 pub const OWN_LIVES: u32 = 7;
-/// The first number with the packages for TypeScript and Java.
-pub const PACKAGES: u32 = 7;
 /// The first number whose nodes name their ledger.
 pub const LEDGER_NAMES: u32 = 7;
 

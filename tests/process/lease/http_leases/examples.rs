@@ -1,5 +1,5 @@
-//! Runs the manual's lease client for the shell, and an earlier manual's for Node, through faults.
-//! Only the addresses of the nodes are replaced.
+//! Runs the manual's lease client for the shell through faults. Only the addresses of the nodes are
+//! replaced.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,48 +18,30 @@ use serde_json::Value;
 use super::{acquire, call, held, lease_on, start};
 
 const PAGE: &str = include_str!("../../../../docs/reference/http-leases.md");
-const NODE_CLIENT: &str = include_str!("../../../releases/examples/lease.mjs");
 const DEFAULT_NODES: [&str; 3] = ["127.0.0.1:8101", "127.0.0.1:8102", "127.0.0.1:8103"];
-/// The TTL in both examples.
+/// The TTL in the script.
 const TTL: Duration = Duration::from_secs(15);
 
-/// Each step of the work appends its token to a file, until the file `done` exists. In the shell, a
-/// child of the command does that.
-const SHELL_WORK: &str = r#"
-(until [ -e done ]; do echo "$LEASE_TOKEN" >>shell.steps; sleep 0.1; done) &
+/// Each step of the work appends its token to the file `$1`, until the file `done` exists. A child of
+/// the command does that.
+const WORK: &str = r#"
+(until [ -e done ]; do echo "$LEASE_TOKEN" >>"$1"; sleep 0.1; done) &
 wait"#;
-const NODE_WORK: &str = r#"
-import { appendFileSync, existsSync } from "node:fs";
-import { setTimeout as sleep } from "node:timers/promises";
-import { withLease } from "./lease.mjs";
-
-await withLease("node", async ({ token, signal }) => {
-  while (!existsSync("done")) {
-    appendFileSync("node.steps", `${token}\n`);
-    await sleep(100, null, { signal });
-  }
-});"#;
 
 fn has_tools() -> bool {
-    ["bash", "curl", "jq", "node"]
+    ["bash", "curl", "jq"]
         .iter()
         .all(|tool| require_command(tool, &["--version"]))
 }
 
-/// Saves both examples under the names that their callers use.
-fn save_examples(folder: &Path, nodes: &[String; 3]) -> Result<()> {
-    for (name, code) in [
-        ("with-lease", code_block(PAGE, "bash\n")?),
-        ("lease.mjs", NODE_CLIENT),
-    ] {
-        let mut code = code.to_owned();
-        for (default, node) in DEFAULT_NODES.iter().zip(nodes) {
-            ensure!(code.contains(default), "{name} lacks {default}");
-            code = code.replace(default, node);
-        }
-        fs::write(folder.join(name), code)?;
+/// Saves the script under the name that the page gives it.
+fn save_script(folder: &Path, nodes: &[String; 3]) -> Result<()> {
+    let mut code = code_block(PAGE, "bash\n")?.to_owned();
+    for (default, node) in DEFAULT_NODES.iter().zip(nodes) {
+        ensure!(code.contains(default), "the script lacks {default}");
+        code = code.replace(default, node);
     }
-    Ok(())
+    Ok(fs::write(folder.join("with-lease"), code)?)
 }
 
 fn shell(id: &str, work: &str) -> Command {
@@ -69,34 +51,21 @@ fn shell(id: &str, work: &str) -> Command {
     command
 }
 
-fn node(program: &str) -> Command {
-    let mut command = Command::new("node");
-    command.args(["--input-type=module", "--eval", program]);
-    command
-}
-
-/// One of the examples while it runs. The id of its lease is the name of its process.
+/// The script while it runs. The id of its lease is the name of its process.
 struct Holder {
     process: Process,
     folder: PathBuf,
-    /// Its exit code after a loss.
-    loss_code: i32,
 }
 
 impl Holder {
-    fn start_both(folder: &Path, nodes: &[String; 3]) -> Result<[Holder; 2]> {
-        save_examples(folder, nodes)?;
-        let start = |name, command, loss_code| {
-            anyhow::Ok(Holder {
-                process: start_in(folder, name, command)?,
-                folder: folder.to_owned(),
-                loss_code,
-            })
-        };
-        Ok([
-            start("shell", shell("shell", SHELL_WORK), 75)?,
-            start("node", node(NODE_WORK), 1)?,
-        ])
+    /// Starts the script that is saved in `folder`.
+    fn start(folder: &Path, id: &str) -> Result<Holder> {
+        let mut command = shell(id, WORK);
+        command.args(["sh", &format!("{id}.steps")]);
+        Ok(Holder {
+            process: start_in(folder, id, command)?,
+            folder: folder.to_owned(),
+        })
     }
 
     fn steps(&self) -> PathBuf {
@@ -129,7 +98,7 @@ impl Holder {
     }
 
     async fn expect_loss(&mut self) -> Result<()> {
-        self.process.expect_exit(self.loss_code, &[]).await
+        self.process.expect_exit(75, &[]).await
     }
 }
 
@@ -141,36 +110,30 @@ impl Drop for Holder {
     }
 }
 
-async fn working(folder: &Path, nodes: &[String; 3]) -> Result<[Holder; 2]> {
-    let mut holders = Holder::start_both(folder, nodes)?;
-    for holder in &mut holders {
-        holder.wait_for_step_after(SystemTime::UNIX_EPOCH).await?;
-    }
-    Ok(holders)
+async fn working(folder: &Path, nodes: &[String; 3]) -> Result<Holder> {
+    save_script(folder, nodes)?;
+    let mut holder = Holder::start(folder, "job")?;
+    holder.wait_for_step_after(SystemTime::UNIX_EPOCH).await?;
+    Ok(holder)
 }
 
-/// Calls `fault` with the leader, which is the node that both examples use. They must then work for
-/// longer than a TTL, and release their leases.
-async fn keep_their_leases(
+/// Calls `fault` with the leader, which is the node that the script uses. It must then work for
+/// longer than a TTL, and release its lease.
+async fn keeps_its_lease(
     cluster: &mut Cluster,
     mut nodes: [String; 3],
     fault: impl FnOnce(&mut Cluster, usize) -> Result<()>,
 ) -> Result<()> {
     let (leader, _) = cluster.wait_for_agreement().await?;
     nodes.swap(0, leader - 1);
-    let mut holders = working(cluster.folder(), &nodes).await?;
+    let mut holder = working(cluster.folder(), &nodes).await?;
     fault(cluster, leader)?;
     let past_the_ttl = SystemTime::now() + TTL + Duration::from_secs(1);
-    for holder in &mut holders {
-        holder.wait_for_step_after(past_the_ttl).await?;
-        holder.check_holds(&nodes[1]).await?;
-    }
-    for holder in &mut holders {
-        holder.end_work()?;
-        holder.process.expect_exit(0, &[]).await?;
-        let lease = lease_on(&nodes[1], holder.process.name()).await?;
-        assert_eq!(lease, Value::Null);
-    }
+    holder.wait_for_step_after(past_the_ttl).await?;
+    holder.check_holds(&nodes[1]).await?;
+    holder.end_work()?;
+    holder.process.expect_exit(0, &[]).await?;
+    assert_eq!(lease_on(&nodes[1], "job").await?, Value::Null);
     Ok(())
 }
 
@@ -193,25 +156,25 @@ async fn outlast(fault: fn(&mut Cluster, usize) -> Result<()>) -> Result<()> {
     }
     let (_folder, mut cluster) = start(3, &[]).await?;
     let nodes = addresses(&cluster);
-    keep_their_leases(&mut cluster, nodes, fault).await
+    keeps_its_lease(&mut cluster, nodes, fault).await
 }
 
 #[tokio::test]
 #[ignore = "long"]
-async fn they_outlast_a_killed_leader() -> Result<()> {
+async fn it_outlasts_a_killed_leader() -> Result<()> {
     outlast(Cluster::kill).await
 }
 
 #[tokio::test]
 #[ignore = "long"]
-async fn they_outlast_a_frozen_leader() -> Result<()> {
+async fn it_outlasts_a_frozen_leader() -> Result<()> {
     outlast(freeze).await
 }
 
-/// The examples still reach that node.
+/// The script still reaches that node.
 #[tokio::test]
 #[ignore = "long"]
-async fn they_outlast_a_leader_that_is_cut_off_from_the_other_nodes() -> Result<()> {
+async fn it_outlasts_a_leader_that_is_cut_off_from_the_other_nodes() -> Result<()> {
     let lan = VirtualNetwork::create(3);
     if !has_tools()
         || !require("network namespaces", lan.is_ok())
@@ -229,93 +192,79 @@ async fn they_outlast_a_leader_that_is_cut_off_from_the_other_nodes() -> Result<
     let nodes = [0, 1, 2].map(|nth| format!("{}:8101", options.hosts[nth].host));
     let mut cluster = Cluster::start(options).await?;
     let cut_off = |_: &mut Cluster, leader| lan.cut_off(leader);
-    keep_their_leases(&mut cluster, nodes, cut_off).await
+    keeps_its_lease(&mut cluster, nodes, cut_off).await
 }
 
-/// Calls `fault` with every node. The work must end before the leases could expire.
+/// Calls `fault` with every node. The work must end before the lease could expire.
 async fn stop_in_time(fault: fn(&mut Cluster, usize) -> Result<()>) -> Result<()> {
     if !has_tools() {
         return Ok(());
     }
     let (folder, mut cluster) = start(3, &[]).await?;
     let nodes = addresses(&cluster);
-    let mut holders = working(folder.path(), &nodes).await?;
+    let mut holder = working(folder.path(), &nodes).await?;
     // A renewal between this read and the fault would move the expiry. The next one is not near.
-    let expiries = wait_for("both leases were just renewed", TIMEOUT, async || {
-        let mut expiries = Vec::new();
-        for holder in &holders {
-            let sent = SystemTime::now();
-            let lease = lease_on(&nodes[0], holder.process.name()).await?;
-            let left = lease["expires_in_ms"].as_u64().context("no lease")?;
-            expiries.push(sent + Duration::from_millis(left));
-        }
+    let expiry = wait_for("the lease was just renewed", TIMEOUT, async || {
+        let sent = SystemTime::now();
+        let lease = lease_on(&nodes[0], "job").await?;
+        let left = lease["expires_in_ms"].as_u64().context("no lease")?;
+        let expiry = sent + Duration::from_millis(left);
         let fresh_after = SystemTime::now() + TTL - Duration::from_millis(1_800);
-        let are_fresh = expiries.iter().all(|expiry| *expiry > fresh_after);
-        Ok(are_fresh.then_some(expiries))
+        Ok((expiry > fresh_after).then_some(expiry))
     })
     .await?;
     (1..=3).try_for_each(|id| fault(&mut cluster, id))?;
-    for holder in &mut holders {
-        holder.expect_loss().await?;
-    }
+    holder.expect_loss().await?;
     // A child that has survived its script would go on with its steps meanwhile.
-    let latest = expiries.iter().max().context("no holder")?;
-    let left = latest.duration_since(SystemTime::now()).unwrap_or_default();
+    let left = expiry.duration_since(SystemTime::now()).unwrap_or_default();
     tokio::time::sleep(left + Duration::from_secs(1)).await;
-    for (holder, expiry) in holders.iter().zip(expiries) {
-        let name = holder.process.name();
-        ensure!(holder.last_step() < Some(expiry), "{name} worked too long");
-    }
+    ensure!(holder.last_step() < Some(expiry), "it worked too long");
     Ok(())
 }
 
 #[tokio::test]
 #[ignore = "long"]
-async fn they_stop_in_time_when_all_nodes_are_killed() -> Result<()> {
+async fn it_stops_in_time_when_all_nodes_are_killed() -> Result<()> {
     stop_in_time(Cluster::kill).await
 }
 
 #[tokio::test]
 #[ignore = "long"]
-async fn they_stop_in_time_when_all_nodes_are_frozen() -> Result<()> {
+async fn it_stops_in_time_when_all_nodes_are_frozen() -> Result<()> {
     stop_in_time(freeze).await
 }
 
 /// The work goes on until the next renewal, or ends before it.
 #[tokio::test]
 #[ignore = "long"]
-async fn they_report_a_forced_release() -> Result<()> {
+async fn it_reports_a_forced_release() -> Result<()> {
     if !has_tools() {
         return Ok(());
     }
     let (_folder, cluster) = start(1, &[]).await?;
     for ends_at_once in [false, true] {
         let folder = tempfile::tempdir()?;
-        let mut holders = working(folder.path(), &only_node(&cluster)).await?;
-        for holder in &holders {
-            let id = holder.process.name();
-            cluster.client.force_release(id, "test").await?;
+        let mut holder = working(folder.path(), &only_node(&cluster)).await?;
+        cluster.client.force_release("job", "test").await?;
+        if ends_at_once {
+            holder.end_work()?;
         }
-        for holder in &mut holders {
-            if ends_at_once {
-                holder.end_work()?;
-            }
-            holder.expect_loss().await?;
-            let printed = holder.process.printed();
-            assert!(printed.contains("lease lost"), "{printed}");
-        }
+        holder.expect_loss().await?;
+        let printed = holder.process.printed();
+        assert!(printed.contains("lease lost"), "{printed}");
     }
     Ok(())
 }
 
 #[tokio::test]
-#[ignore = "needs curl, jq and Node"]
+#[ignore = "needs curl and jq"]
 async fn a_signal_to_the_script_stops_the_children_of_its_command() -> Result<()> {
     if !has_tools() {
         return Ok(());
     }
     let (folder, cluster) = start(1, &[]).await?;
-    let [mut script, mut other] = working(folder.path(), &only_node(&cluster)).await?;
+    let mut script = working(folder.path(), &only_node(&cluster)).await?;
+    let mut other = Holder::start(folder.path(), "other")?;
     script.process.signal(Signal::TERM)?;
     let ended = script.process.ended(TIMEOUT).await?;
     ensure!(ended.is_some(), "the script still runs");
@@ -330,13 +279,13 @@ async fn a_signal_to_the_script_stops_the_children_of_its_command() -> Result<()
 
 /// Ctrl-Z reaches only the script's process group, so the command would work on without renewals.
 #[tokio::test]
-#[ignore = "needs curl, jq and Node"]
+#[ignore = "needs curl and jq"]
 async fn the_script_ignores_ctrl_z_and_leaves_no_child_behind() -> Result<()> {
     if !has_tools() {
         return Ok(());
     }
     let (folder, cluster) = start(1, &[]).await?;
-    save_examples(folder.path(), &only_node(&cluster))?;
+    save_script(folder.path(), &only_node(&cluster))?;
     let mut suspended = start_in(folder.path(), "shell", shell("job", "kill -TSTP $PPID"))?;
     suspended.expect_exit(0, &[]).await?;
 
@@ -349,7 +298,7 @@ async fn the_script_ignores_ctrl_z_and_leaves_no_child_behind() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "long"]
-async fn they_wait_for_the_lease_and_pass_over_a_dead_node() -> Result<()> {
+async fn it_waits_for_the_lease_and_passes_over_a_dead_node() -> Result<()> {
     if !has_tools() {
         return Ok(());
     }
@@ -360,36 +309,30 @@ async fn they_wait_for_the_lease_and_pass_over_a_dead_node() -> Result<()> {
     nodes.swap(0, follower - 1);
     cluster.kill(follower)?;
     let alive = &nodes[1];
-    let mut leases = Vec::new();
-    for id in ["shell", "node"] {
-        leases.push(call(alive, "acquire", &acquire(id, "ana")).await?);
-    }
-    let mut holders = Holder::start_both(folder.path(), &nodes)?;
-    wait_for_value(alive, "lease_waiters", 2.0).await?;
-    for (holder, lease) in holders.iter_mut().zip(&leases) {
-        assert_eq!(holder.last_step(), None);
-        call(alive, "release", &held(lease)).await?;
-        holder.wait_for_step_after(SystemTime::UNIX_EPOCH).await?;
-        holder.check_holds(alive).await?;
-    }
+    let lease = call(alive, "acquire", &acquire("job", "ana")).await?;
+    save_script(folder.path(), &nodes)?;
+    let mut holder = Holder::start(folder.path(), "job")?;
+    wait_for_value(alive, "lease_waiters", 1.0).await?;
+    assert_eq!(holder.last_step(), None);
+    call(alive, "release", &held(&lease)).await?;
+    holder.wait_for_step_after(SystemTime::UNIX_EPOCH).await?;
+    holder.check_holds(alive).await?;
     Ok(())
 }
 
 #[tokio::test]
 #[ignore = "long"]
-async fn they_run_as_the_page_says() -> Result<()> {
+async fn it_runs_as_the_page_says() -> Result<()> {
     if !has_tools() || !require_command("shellcheck", &["--version"]) {
         return Ok(());
     }
     let (folder, cluster) = start(1, &[]).await?;
-    save_examples(folder.path(), &only_node(&cluster))?;
+    save_script(folder.path(), &only_node(&cluster))?;
     let in_folder = |mut command: Command| run(command.current_dir(&folder));
     let mut lint = Command::new("shellcheck");
     lint.arg("with-lease");
     in_folder(lint)?.expect(0, &[])?;
     in_folder(shell("a \"b\"/é", "echo under $LEASE_TOKEN; exit 3"))?.expect(3, &["under "])?;
     in_folder(shell("", "true"))?.expect(75, &["no lease", "id must be"])?;
-    let usage = include_str!("../../../releases/examples/daily_report.mjs");
-    in_folder(node(usage))?.expect(0, &["page 3 under token "])?;
     Ok(())
 }

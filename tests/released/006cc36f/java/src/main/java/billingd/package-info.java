@@ -1,8 +1,0 @@
-/**
- * Charges an invoice once, and holds leases, at a billingd cluster. Start at {@link Client}.
- *
- * <p>Amounts are in the currency's minor unit, such as cents. No value is null unless its comment
- * says so. A later release may add components to a record, and keeps its constructors. So use
- * accessors in place of record patterns, and give each switch a default.
- */
-package billingd;
