@@ -47,7 +47,7 @@ FIRST_SEED ?= 1
 # deb, dist, image and test-install take the binaries from PROGRAMS. They build only the default.
 PROGRAMS ?= target/release
 BUILD_PROGRAMS = $(if $(filter file,$(origin PROGRAMS)),build)
-VERSION = $(shell sed -n 's/^pub const VERSION: &str = "\(.*\)";/\1/p' crates/support/env/src/lib.rs)
+VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 WHEEL_VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' proto/python/pyproject.toml)
 NPM_VERSION = $(shell sed -n 's/^  "version": "\(.*\)",/\1/p' proto/typescript/package.json)
 JAR_VERSION = $(shell sed -n 's|.*<version>\(.*\)</version>.*|\1|p' proto/java/pom.xml | head -n 1)
@@ -391,7 +391,7 @@ profiled: ## faster binaries in target/profiled/release: built, put under load, 
 	rm -rf $(PROFILED)/release $(PROFILED)/runs
 	$(PROFILED_BUILD) --config 'build.rustflags=["-Cprofile-use=$(CURDIR)/$(PROFILED)/profile"]' $(SHIPPED) -p billing-bench
 
-deb: $(BUILD_PROGRAMS) ## a Debian package in target/deb (PROGRAMS=target/profiled/release, VERSION=0.8.0+local1)
+deb: $(BUILD_PROGRAMS) ## a Debian package in target/deb (PROGRAMS=target/profiled/release, VERSION=0.9.0+local1)
 	@crates/billing-server/packaging/deb/build '$(PROGRAMS)' '$(VERSION)' target/deb
 
 dist: $(BUILD_PROGRAMS) ## an archive in target/dist: stripped programs, manual pages, the manual, protos and licence notices (PROGRAMS and VERSION as for deb)

@@ -6,7 +6,7 @@
 
   <groupId>billingd</groupId>
   <artifactId>billingd</artifactId>
-  <version>0.8.0</version>
+  <version>0.9.0</version>
   <name>billingd</name>
   <description>Charges an invoice once, and holds leases, at a billingd cluster.</description>
   <licenses>

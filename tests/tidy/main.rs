@@ -195,7 +195,7 @@ const DEPENDENCIES: [(&str, &[&str]); 26] = [
 ];
 
 /// Words, the only crates that may use them, and why.
-const RESTRICTED_WORDS: [(&[&str], &[&str], &str); 8] = [
+const RESTRICTED_WORDS: &[(&[&str], &[&str], &str)] = &[
     (
         &[".decimals()"],
         // These parse amounts, or convert them into a provider's unit.
@@ -217,11 +217,6 @@ const RESTRICTED_WORDS: [(&[&str], &[&str], &str); 8] = [
             "billingctl",
         ],
         "format a date with billing_explain::text",
-    ),
-    (
-        &["CARGO_PKG_VERSION", "crate_version!"],
-        &[],
-        "users see billing_env::VERSION, not the crate's version",
     ),
     (
         &["sled::"],

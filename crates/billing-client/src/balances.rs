@@ -135,11 +135,9 @@ impl Client {
         source: &str,
         rows: Vec<v1::Row>,
     ) -> Result<v1::SubmitInvoicesResponse, Failure> {
-        let request_of = |rows| {
-            let mut request = v1::ReportRowsRequest::default();
-            request.source = source.to_owned();
-            request.rows = rows;
-            request
+        let request_of = |rows| v1::ReportRowsRequest {
+            source: source.to_owned(),
+            rows,
         };
         self.send_in_parts(rows, request_of).await
     }
@@ -191,14 +189,15 @@ impl Client {
         terms: Option<v1::ChargeTerms>,
         amount_minor: u64,
     ) -> Result<Begun, Failure> {
-        let mut request = v1::BeginPaymentRequest::default();
-        request.begin = Some(v1::BeginChargeRequest {
-            invoice_id: invoice_id.to_owned(),
-            token: token.0,
-            terms: terms.clone(),
-        });
-        // The cluster refuses an amount of this size.
-        request.amount_minor = i64::try_from(amount_minor).unwrap_or(i64::MAX);
+        let request = v1::BeginPaymentRequest {
+            begin: Some(v1::BeginChargeRequest {
+                invoice_id: invoice_id.to_owned(),
+                token: token.0,
+                terms: terms.clone(),
+            }),
+            // The cluster refuses an amount of this size.
+            amount_minor: i64::try_from(amount_minor).unwrap_or(i64::MAX),
+        };
         // Never repeated here: the repeat of an applied request would take over its own attempt.
         let reply = self.call(Repeat::Never, self.time_limits(), request.clone());
         if let Some(reply) = if_known(reply.await)? {
@@ -233,9 +232,10 @@ impl Client {
         invoice_id: &str,
         terms: v1::ChargeTerms,
     ) -> Result<(), Failure> {
-        let mut request = v1::OpenCustomerAttemptRequest::default();
-        request.invoice_id = invoice_id.to_owned();
-        request.terms = Some(terms);
+        let request = v1::OpenCustomerAttemptRequest {
+            invoice_id: invoice_id.to_owned(),
+            terms: Some(terms),
+        };
         self.call_upgraded(Repeat::Freely, request).await.map(drop)
     }
 
@@ -262,9 +262,10 @@ impl Client {
     ) -> Result<Vec<Option<v1::InvoiceBalance>>, Failure> {
         let mut all = Vec::with_capacity(invoice_ids.len());
         for ids in invoice_ids.chunks(balance::BALANCES_MAX) {
-            let mut request = v1::GetBalancesRequest::default();
-            request.invoice_ids = ids.iter().map(|id| (*id).to_owned()).collect();
-            request.stale_ok = stale_ok;
+            let request = v1::GetBalancesRequest {
+                invoice_ids: ids.iter().map(|id| (*id).to_owned()).collect(),
+                stale_ok,
+            };
             let Some(mut response) = if_known(self.read(request).await)? else {
                 let mut reads = Vec::with_capacity(ids.len());
                 for id in ids {
@@ -328,10 +329,11 @@ impl Client {
             });
             page
         };
-        let mut response = v1::ListBalancesResponse::default();
-        response.invoices = page.invoices.into_iter().map(without_balance).collect();
-        response.next_page_token = page.next_page_token;
-        response.applied_index = page.applied_index;
+        let response = v1::ListBalancesResponse {
+            invoices: page.invoices.into_iter().map(without_balance).collect(),
+            next_page_token: page.next_page_token,
+            applied_index: page.applied_index,
+        };
         Ok(response)
     }
 
@@ -352,25 +354,28 @@ impl Client {
         &self,
         account: Option<&v1::ProviderAccount>,
     ) -> impl Stream<Item = Result<v1::ObjectToClose, Failure>> + Send + use<> {
-        let mut request = v1::ListObjectsToCloseRequest::default();
-        request.account = account.cloned();
+        let request = v1::ListObjectsToCloseRequest {
+            account: account.cloned(),
+            ..Default::default()
+        };
         self.pages(request)
     }
 
     /// The ledger's name, release and mode. `live` and `has_test_attempts` are false if the node
     /// has a release without balances.
     pub async fn ledger(&self, stale_ok: bool) -> Result<v1::GetLedgerResponse, Failure> {
-        let mut request = v1::GetLedgerRequest::default();
-        request.stale_ok = stale_ok;
+        let request = v1::GetLedgerRequest { stale_ok };
         if let Some(ledger) = if_known(self.read(request).await)? {
             return Ok(ledger);
         }
         let status = self.status().await?;
-        let mut ledger = v1::GetLedgerResponse::default();
-        ledger.ledger_id = status.ledger_id;
-        // The first release names none. The status may come from a node that is upgraded by now.
-        ledger.release = status.release_in_use.clamp(1, BALANCES - 1);
-        ledger.charges_allowed = status.charges_allowed;
+        let ledger = v1::GetLedgerResponse {
+            ledger_id: status.ledger_id,
+            // The first release names none. The status may come from a node that is upgraded by now.
+            release: status.release_in_use.clamp(1, BALANCES - 1),
+            charges_allowed: status.charges_allowed,
+            ..Default::default()
+        };
         Ok(ledger)
     }
 }

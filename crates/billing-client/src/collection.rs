@@ -30,8 +30,7 @@ impl Client {
         &self,
         stale_ok: bool,
     ) -> Result<Option<v1::GetCollectionReportResponse>, Failure> {
-        let mut request = v1::GetCollectionReportRequest::default();
-        request.stale_ok = stale_ok;
+        let request = v1::GetCollectionReportRequest { stale_ok };
         let reply = self.call_upgraded(Repeat::Freely, request).await;
         Ok(if_known(reply.map_err(Failure::of_read))?.map(|reply| reply.value))
     }
@@ -55,10 +54,11 @@ impl Client {
         account: &v1::ProviderAccount,
         source: Option<&str>,
     ) -> Result<Option<v1::PeekWorkResponse>, Failure> {
-        let mut request = v1::PeekWorkRequest::default();
-        request.session_id = session.as_bytes().to_vec();
-        request.account = Some(account.clone());
-        request.source = source.unwrap_or_default().to_owned();
+        let request = v1::PeekWorkRequest {
+            session_id: session.as_bytes().to_vec(),
+            account: Some(account.clone()),
+            source: source.unwrap_or_default().to_owned(),
+        };
         if_known(self.read(request).await)
     }
 
@@ -103,9 +103,10 @@ impl Client {
         invoice_id: &str,
         method: &str,
     ) -> Result<v1::InvoiceStatus, Failure> {
-        let mut request = v1::RetryWithNewMethodRequest::default();
-        request.invoice_id = invoice_id.to_owned();
-        request.method = method.to_owned();
+        let request = v1::RetryWithNewMethodRequest {
+            invoice_id: invoice_id.to_owned(),
+            method: method.to_owned(),
+        };
         Ok(self.change(request).await?.status())
     }
 }

@@ -128,7 +128,5 @@ pub(crate) fn check_accepted(mut response: v1::SubmitInvoicesResponse) -> Result
 }
 
 fn statements_request(statements: Vec<v1::DebtStatement>) -> v1::StateDebtsRequest {
-    let mut request = v1::StateDebtsRequest::default();
-    request.statements = statements;
-    request
+    v1::StateDebtsRequest { statements }
 }

@@ -42,9 +42,11 @@ impl Client {
         limit: u32,
         wait: Duration,
     ) -> Result<v1::ReadEventsResponse, EventsError> {
-        let mut request = v1::ReadEventsRequest::default();
-        request.after = after.to_owned();
-        request.limit = limit;
+        let mut request = v1::ReadEventsRequest {
+            after: after.to_owned(),
+            limit,
+            ..Default::default()
+        };
         let wait = wait.min(WAIT_MAX);
         let page = if after == "now" && !wait.is_zero() {
             // A repeat at another node would take a later "now", and skip the events in between.

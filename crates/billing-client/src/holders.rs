@@ -40,9 +40,10 @@ impl Client {
         invoice_ids: Vec<String>,
         stale_ok: bool,
     ) -> Result<Vec<v1::LeaseAge>, Failure> {
-        let mut request = v1::GetLeaseAgesRequest::default();
-        request.invoice_ids = invoice_ids;
-        request.stale_ok = stale_ok;
+        let request = v1::GetLeaseAgesRequest {
+            invoice_ids,
+            stale_ok,
+        };
         Ok(if_known(self.read(request).await)?.unwrap_or_default().ages)
     }
 }

@@ -38,9 +38,11 @@ impl Client {
         declined_max: u32,
         stale_ok: bool,
     ) -> Result<v1::GetReportResponse, Failure> {
-        let mut request = v1::GetReportRequest::default();
-        request.declined_max = declined_max;
-        request.stale_ok = stale_ok;
+        let request = v1::GetReportRequest {
+            declined_max,
+            stale_ok,
+            ..Default::default()
+        };
         let mut report = self.read(request).await?;
         for currency in &mut report.currencies {
             currency.largest_declined.iter_mut().for_each(derive_owner);

@@ -286,9 +286,11 @@ impl Session {
         account: &v1::ProviderAccount,
         source: Option<&str>,
     ) -> Result<Claimed, Failure> {
-        let mut work = v1::ClaimWorkRequest::default();
-        work.account = Some(account.clone());
-        work.source = source.unwrap_or_default().to_owned();
+        let work = v1::ClaimWorkRequest {
+            account: Some(account.clone()),
+            source: source.unwrap_or_default().to_owned(),
+            ..Default::default()
+        };
         self.claim_for(max, Some(work)).await
     }
 
@@ -302,10 +304,12 @@ impl Session {
         account: &v1::ProviderAccount,
         source: &str,
     ) -> Result<Claimed, Failure> {
-        let mut work = v1::ClaimWorkRequest::default();
-        work.account = Some(account.clone());
-        work.source = source.to_owned();
-        work.compares_books = true;
+        let work = v1::ClaimWorkRequest {
+            account: Some(account.clone()),
+            source: source.to_owned(),
+            compares_books: true,
+            ..Default::default()
+        };
         self.claim_for(max, Some(work)).await
     }
 

@@ -110,10 +110,10 @@ impl StreamKind for ChargeStream {
     }
 
     fn tagged(tag: u64, request: Self::Request) -> Self::Outgoing {
-        let mut message = v1::ChargeStreamRequest::default();
-        message.tag = tag;
-        message.request = Some(request);
-        message
+        v1::ChargeStreamRequest {
+            tag,
+            request: Some(request),
+        }
     }
 
     fn bytes(request: &Self::Request) -> usize {

@@ -161,9 +161,11 @@ mod tests {
     #[test]
     fn silence_counts_only_with_a_period_and_grows_with_the_age_of_the_report() {
         let is_silent = |silence_max_ms, silent_ms, age_ms| {
-            let mut report = GetCollectionReportResponse::default();
-            report.silence_max_ms = silence_max_ms;
-            report.silent_ms = silent_ms;
+            let mut report = GetCollectionReportResponse {
+                silence_max_ms,
+                silent_ms,
+                ..Default::default()
+            };
             Charging::new(&report, age_ms).has(Trouble::Silent)
         };
         assert!(!is_silent(0, u64::MAX, 1));

@@ -76,11 +76,12 @@ impl Days {
             seconds: at.timestamp().as_second(),
             nanos: 0,
         };
-        let mut period = v1::Period::default();
-        period.first_day = self.first().map(|day| day.to_string()).unwrap_or_default();
-        period.last_day = self.last().map(|day| day.to_string()).unwrap_or_default();
-        period.since = self.start.as_ref().map(stamp);
-        period.until = self.end.as_ref().map(stamp);
+        let period = v1::Period {
+            first_day: self.first().map(|day| day.to_string()).unwrap_or_default(),
+            last_day: self.last().map(|day| day.to_string()).unwrap_or_default(),
+            since: self.start.as_ref().map(stamp),
+            until: self.end.as_ref().map(stamp),
+        };
         (self.start.is_some() || self.end.is_some()).then_some(period)
     }
 }

@@ -43,7 +43,6 @@ fn difference(state: &InvoiceFacts) -> Option<String> {
             )
         ),
         None => "charges at its provider were paused at each of the application's calls".to_owned(),
-        Some(_) => return None,
     })
 }
 
@@ -76,7 +75,6 @@ pub(crate) fn step(audience: Audience, state: &InvoiceFacts) -> Option<String> {
         (None, Audience::Operator) => format!(
             "{difference}; follow billingctl doctor, and then let the application call charge_once"
         ),
-        (Some(_), _) => return None,
     })
 }
 
@@ -91,7 +89,6 @@ impl From<&v1::RefusedBegin> for Json {
             },
             Some(Stated::Debt(debt)) => object! { cause: "other_debt", debt: debt.clone() },
             None => object! { cause: "paused" },
-            Some(_) => object! { cause: "unknown" },
         };
         stated.merge(object! { since: refused.since.as_ref().map(time) })
     }

@@ -239,9 +239,11 @@ mod tests {
             due.amount_minor = minor;
             due
         };
-        let mut group = v1::CollectionGroup::default();
-        group.due = vec![amount("EUR", 8_000), amount("USD", 500)];
-        group.due_in_question = vec![amount("EUR", 4_700), amount("USD", 500)];
+        let mut group = v1::CollectionGroup {
+            due: vec![amount("EUR", 8_000), amount("USD", 500)],
+            due_in_question: vec![amount("EUR", 4_700), amount("USD", 500)],
+            ..Default::default()
+        };
         assert_eq!(due_text(&group), "33.00 EUR");
     }
 }

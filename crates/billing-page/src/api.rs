@@ -98,18 +98,19 @@ impl Api {
     /// Reads the ledger's id and mode from the node's own copy. After any error, such as on a node
     /// without a ledger, all fields are empty.
     pub async fn ledger(&self) -> v1::GetLedgerResponse {
-        let mut request = v1::GetLedgerRequest::default();
-        request.stale_ok = true;
+        let request = v1::GetLedgerRequest { stale_ok: true };
         let ledger = self.balances().get_ledger(request).await;
         ledger.map(tonic::Response::into_inner).unwrap_or_default()
     }
 
     /// The sums and the money of the last `days` days, from the node's own copy.
     pub async fn report(&self, days: u32) -> Result<v1::GetReportResponse, Status> {
-        let mut request = v1::GetReportRequest::default();
-        request.stale_ok = true;
-        request.days = days;
-        request.without_amounts_in_question = true;
+        let request = v1::GetReportRequest {
+            stale_ok: true,
+            days,
+            without_amounts_in_question: true,
+            ..Default::default()
+        };
         Ok(self.reports().get_report(request).await?.into_inner())
     }
 
@@ -138,9 +139,10 @@ impl Api {
     /// Reads one invoice with its balance, from the node's own copy if `stale_ok`. An unknown id is
     /// `NOT_FOUND`.
     pub async fn invoice(&self, id: &str, stale_ok: bool) -> Result<InvoiceFacts, Status> {
-        let mut request = v1::GetBalancesRequest::default();
-        request.invoice_ids = vec![id.to_owned()];
-        request.stale_ok = stale_ok;
+        let request = v1::GetBalancesRequest {
+            invoice_ids: vec![id.to_owned()],
+            stale_ok,
+        };
         let mut found = self.balances().get_balances(request).await?.into_inner();
         let unknown = || Status::not_found(format!("invoice {id} is not known"));
         found
@@ -155,9 +157,10 @@ impl Api {
         if ids.is_empty() {
             return Ok(Vec::new());
         }
-        let mut request = v1::GetBalancesRequest::default();
-        request.invoice_ids = ids;
-        request.stale_ok = true;
+        let request = v1::GetBalancesRequest {
+            invoice_ids: ids,
+            stale_ok: true,
+        };
         let found = self.balances().get_balances(request).await?.into_inner();
         Ok(found.invoices.into_iter().map(InvoiceFacts::from).collect())
     }
@@ -165,9 +168,10 @@ impl Api {
     /// Returns the ids of the invoices that have one of these payments or references, by the indexes
     /// of the node's own copy. Empty also while the node indexes its archive.
     pub async fn ids_with_names(&self, names: Vec<String>) -> Result<Vec<String>, Status> {
-        let mut request = v1::FindInvoiceIdsRequest::default();
-        request.names = names;
-        request.stale_ok = true;
+        let request = v1::FindInvoiceIdsRequest {
+            names,
+            stale_ok: true,
+        };
         let mut searches = SearchServiceClient::new(self.clone());
         let found = searches.find_invoice_ids(request).await?.into_inner().found;
         Ok(found.into_iter().map(|one| one.invoice_id).collect())
@@ -180,12 +184,14 @@ impl Api {
         invoice_ids: Vec<String>,
         change: Change,
     ) -> Result<v1::PreviewChangeResponse, Status> {
-        let mut read = v1::GetBalancesRequest::default();
-        read.invoice_ids = invoice_ids;
-        read.stale_ok = true;
-        let mut request = v1::PreviewChangeRequest::default();
-        request.read = Some(read);
-        request.change = Some(change);
+        let read = v1::GetBalancesRequest {
+            invoice_ids,
+            stale_ok: true,
+        };
+        let request = v1::PreviewChangeRequest {
+            read: Some(read),
+            change: Some(change),
+        };
         Ok(self.debts().preview_change(request).await?.into_inner())
     }
 
@@ -219,7 +225,6 @@ impl Api {
             Change::ReportRows(request) => {
                 none_refused(balances.report_rows(request).await?.into_inner())
             }
-            _ => Err(Status::unimplemented("the web UI does not make this call")),
         }
     }
 

@@ -69,8 +69,7 @@ pub async fn read(visit: &Visit<'_>) -> Result<Needs, Status> {
     if let Some(kept) = last.as_ref().filter(serves) {
         return Ok(Needs::new(&kept.report, began.since(kept.made)));
     }
-    let mut request = v1::GetCollectionReportRequest::default();
-    request.stale_ok = true;
+    let request = v1::GetCollectionReportRequest { stale_ok: true };
     let response = visit.api.collections().get_collection_report(request).await;
     let report = response?.into_inner();
     let needs = Needs::new(&report, Duration::ZERO);

@@ -211,17 +211,23 @@ mod tests {
 
     /// The ids of our own payments begin with `pi`.
     fn invoice(owed_minor: i64, due_minor: i64, ids: &[&str]) -> InvoiceFacts {
-        let mut balance = v1::Balance::default();
-        balance.owed_minor = owed_minor;
-        balance.due_minor = due_minor;
+        let mut balance = v1::Balance {
+            owed_minor,
+            due_minor,
+            ..Default::default()
+        };
         for id in ids {
-            let mut entry = v1::Entry::default();
-            entry.entry_id = (*id).to_owned();
-            entry.own = id.starts_with("pi");
+            let mut entry = v1::Entry {
+                entry_id: (*id).to_owned(),
+                own: id.starts_with("pi"),
+                ..Default::default()
+            };
             balance.entries.push(entry);
         }
-        let mut message = v1::InvoiceBalance::default();
-        message.balance = Some(balance);
+        let mut message = v1::InvoiceBalance {
+            balance: Some(balance),
+            ..Default::default()
+        };
         message.into()
     }
 

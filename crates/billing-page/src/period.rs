@@ -82,9 +82,11 @@ impl Period {
         page_token: &str,
         stale_ok: bool,
     ) -> Result<v1::ListMovementsResponse, Status> {
-        let mut request = v1::ListMovementsRequest::default();
-        request.period = self.days.period();
-        request.page_size = invoices;
+        let mut request = v1::ListMovementsRequest {
+            period: self.days.period(),
+            page_size: invoices,
+            ..Default::default()
+        };
         page_token.clone_into(&mut request.page_token);
         request.stale_ok = stale_ok;
         Ok(api.journals().list_movements(request).await?.into_inner())

@@ -167,8 +167,7 @@ impl Request<'_> {
             }
             Action::Retry | Action::RetryWithNewMethod => Ok(Change::RetryInvoice(retry)),
             Action::RetryWithDefault => {
-                let mut request = v1::RetryWithDefaultMethodRequest::default();
-                request.retry = Some(retry);
+                let request = v1::RetryWithDefaultMethodRequest { retry: Some(retry) };
                 Ok(Change::RetryWithDefaultMethod(request))
             }
             Action::Requeue => {
@@ -316,10 +315,11 @@ impl Request<'_> {
         };
         if self.action.has_payment_date() && !self.form.date.is_empty() {
             let date = self.typed_date()?;
-            let mut dated = v1::ResolveOnAction::default();
-            dated.resolve = Some(request);
-            dated.at = Some(date.at);
-            dated.day = date.day;
+            let dated = v1::ResolveOnAction {
+                resolve: Some(request),
+                at: Some(date.at),
+                day: date.day,
+            };
             return on_money(self.state, Act::ResolveOn(dated), false);
         }
         // The form is performed only once its viewer has ticked the box of this question.
@@ -335,11 +335,13 @@ impl Request<'_> {
 
     /// Builds the news that the viewer has just seen this status at the provider.
     fn news(&self, payment_id: &str, status: Status) -> v1::ReportPaymentRequest {
-        let mut news = v1::ReportPaymentRequest::default();
-        news.invoice_id = self.state.invoice_id().to_owned();
-        news.payment_id = payment_id.to_owned();
-        news.status = Some(status);
-        news.checked = true;
+        let mut news = v1::ReportPaymentRequest {
+            invoice_id: self.state.invoice_id().to_owned(),
+            payment_id: payment_id.to_owned(),
+            status: Some(status),
+            checked: true,
+            ..Default::default()
+        };
         news.evidence.clone_from(&self.form.reason);
         news
     }
@@ -479,9 +481,10 @@ impl Request<'_> {
     fn counted(&self) -> Result<Change, ActionError> {
         let row = row_counting(self.state.message(), &self.form.entry)
             .map_err(|_| ActionError::invalid("Only your database can answer for this payment"))?;
-        let mut request = v1::ReportRowsRequest::default();
-        request.source = self.state.source_id().to_owned();
-        request.rows = vec![row];
+        let request = v1::ReportRowsRequest {
+            source: self.state.source_id().to_owned(),
+            rows: vec![row],
+        };
         Ok(Change::ReportRows(request))
     }
 
@@ -503,8 +506,9 @@ impl Request<'_> {
         invoice.due_at = None;
         let mut statement = v1::DebtStatement::new(invoice, v1::Owner::Operator);
         statement.correct_attempted = state.is_submitted();
-        let mut request = v1::StateDebtsRequest::default();
-        request.statements = vec![statement];
+        let request = v1::StateDebtsRequest {
+            statements: vec![statement],
+        };
         Ok(Change::StateDebts(request))
     }
 }
@@ -558,10 +562,9 @@ mod tests {
         let mut message = v1::InvoiceBalance::default();
         let invoice = message.invoice.get_or_insert_default();
         invoice.invoice.get_or_insert_default().currency = "EUR".into();
-        message.journal = journal_version.map(|version| {
-            let mut journal = v1::Journal::default();
-            journal.version = version;
-            journal
+        message.journal = journal_version.map(|version| v1::Journal {
+            version,
+            ..Default::default()
         });
         let fields = Fields::parse(b"amount=30.00&reference=t1&date=2026-12-01");
         let request = Request {

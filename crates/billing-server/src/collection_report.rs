@@ -50,13 +50,14 @@ pub(crate) fn add_own_charges(report: &mut v1::GetCollectionReportResponse, node
     report.silent_ms = millis(own.silent);
     report.silence_max_ms = own.silence_max.map_or(0, millis);
     for (name, health) in own.providers {
-        let mut provider = v1::ProviderHealth::default();
-        provider.provider = name.map(|name| name.to_string()).unwrap_or_default();
-        provider.withheld_since = health.withheld_since.map(timestamp);
-        provider.unknown_in_a_row = health.unknown_in_a_row;
-        provider.recent_charges = health.recent_charges as u64;
-        provider.recent_failures = health.recent_failures as u64;
-        provider.is_failing = health.is_failing();
+        let provider = v1::ProviderHealth {
+            provider: name.map(|name| name.to_string()).unwrap_or_default(),
+            withheld_since: health.withheld_since.map(timestamp),
+            unknown_in_a_row: health.unknown_in_a_row,
+            recent_charges: health.recent_charges as u64,
+            recent_failures: health.recent_failures as u64,
+            is_failing: health.is_failing(),
+        };
         report.providers.push(provider);
     }
 }
@@ -89,11 +90,9 @@ impl<'a> Group<'a> {
         case: v1::CollectionCase,
         reason: Option<PersonReason>,
     ) -> v1::CollectionGroup {
-        let amount_due = |(currency, sum): (Currency, u64)| {
-            let mut due = v1::AmountDue::default();
-            due.currency = currency.to_string();
-            due.amount_minor = sum.try_into().unwrap_or(i64::MAX);
-            due
+        let amount_due = |(currency, sum): (Currency, u64)| v1::AmountDue {
+            currency: currency.to_string(),
+            amount_minor: sum.try_into().unwrap_or(i64::MAX),
         };
         let mut group = v1::CollectionGroup::default();
         group.set_case(case);

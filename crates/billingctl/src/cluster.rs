@@ -330,8 +330,10 @@ pub fn invoices(
     client: &Client,
     list: v1::ListInvoicesRequest,
 ) -> impl Stream<Item = Result<InvoiceFacts, Failure>> + use<> {
-    let mut request = v1::ListBalancesRequest::default();
-    request.list = Some(list);
+    let request = v1::ListBalancesRequest {
+        list: Some(list),
+        ..Default::default()
+    };
     client.balances(request).map_ok(InvoiceFacts::from)
 }
 

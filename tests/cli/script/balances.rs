@@ -128,8 +128,9 @@ pub(super) fn answer(answers: &mut Answers<Node>) {
             .lock()
             .expect("no request panics")
             .extend([transfer]);
-        let mut answer = v1::RecordEntryResponse::default();
-        answer.status = node.balance(&id).invoice.unwrap_or_default().status;
+        let answer = v1::RecordEntryResponse {
+            status: node.balance(&id).invoice.unwrap_or_default().status,
+        };
         Ok(answer)
     });
     answers.unary(|node, request: v1::GetBalancesRequest| {
@@ -143,17 +144,21 @@ pub(super) fn answer(answers: &mut Answers<Node>) {
     answers.unary(|node, request: v1::ListBalancesRequest| {
         let page = invoices::list(&request.list.unwrap_or_default());
         let ids = page.invoices.into_iter().filter_map(|state| state.invoice);
-        let mut answer = v1::ListBalancesResponse::default();
-        answer.invoices = ids.map(|bill| node.balance(&bill.invoice_id)).collect();
-        answer.next_page_token = page.next_page_token;
+        let answer = v1::ListBalancesResponse {
+            invoices: ids.map(|bill| node.balance(&bill.invoice_id)).collect(),
+            next_page_token: page.next_page_token,
+            ..Default::default()
+        };
         Ok(answer)
     });
     answers
         .unary(|_, _: v1::ListObjectsToCloseRequest| Ok(v1::ListObjectsToCloseResponse::default()));
     answers.unary(|_, _: v1::GetLedgerRequest| {
-        let mut ledger = v1::GetLedgerResponse::default();
-        ledger.release = 3;
-        ledger.has_test_attempts = true;
+        let ledger = v1::GetLedgerResponse {
+            release: 3,
+            has_test_attempts: true,
+            ..Default::default()
+        };
         Ok(ledger)
     });
 }

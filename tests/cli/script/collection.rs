@@ -63,8 +63,10 @@ pub(super) fn add_collection(id: &str, read: &mut v1::InvoiceBalance) {
 }
 
 fn order() -> v1::Order {
-    let mut order = v1::Order::default();
-    order.payment_method = "pm_1".into();
+    let mut order = v1::Order {
+        payment_method: "pm_1".into(),
+        ..Default::default()
+    };
     let account = order.account.insert(Default::default());
     account.provider = "stripe".into();
     account.account = "acct_2".into();
@@ -80,9 +82,10 @@ fn ids_with(wanted: impl Fn(PersonReason) -> bool) -> Vec<&'static str> {
 fn group(node: &Node, reason: PersonReason) -> v1::CollectionGroup {
     let ids = ids_with(|other| other == reason);
     let balances = ids.iter().filter_map(|id| node.balance(id).balance);
-    let mut due = v1::AmountDue::default();
-    due.currency = "EUR".into();
-    due.amount_minor = balances.map(|balance| balance.due_minor).sum();
+    let due = v1::AmountDue {
+        currency: "EUR".into(),
+        amount_minor: balances.map(|balance| balance.due_minor).sum(),
+    };
     let mut group = v1::CollectionGroup::default();
     group.set_case(CollectionCase::NeedsPerson);
     group.set_reason(reason);
@@ -98,8 +101,10 @@ pub(super) fn answer(answers: &mut Answers<Node>) {
         let mut reasons = NEEDS.map(|(_, reason)| reason).to_vec();
         reasons.sort();
         reasons.dedup();
-        let mut answer = v1::GetCollectionReportResponse::default();
-        answer.groups = reasons.iter().map(|reason| group(node, *reason)).collect();
+        let answer = v1::GetCollectionReportResponse {
+            groups: reasons.iter().map(|reason| group(node, *reason)).collect(),
+            ..Default::default()
+        };
         Ok(answer)
     });
     // The first page is empty, as in a ledger whose first invoices need no person.

@@ -19,9 +19,11 @@ pub(super) fn add_journal(id: &str, read: &mut v1::InvoiceBalance) {
             invoice.set_status(InvoiceStatus::Review);
         }
         "inv-part" => {
-            let mut transfer = v1::UndoableAction::default();
-            transfer.number = 1;
-            transfer.recorded_at = Some(timestamp(WallTime(NOW_MS)));
+            let mut transfer = v1::UndoableAction {
+                number: 1,
+                recorded_at: Some(timestamp(WallTime(NOW_MS))),
+                ..Default::default()
+            };
             transfer.set_kind(v1::ActionKind::Transfer);
             transfer.entry_id = "transfer 5".into();
             transfer.amount_minor = 500;
@@ -59,9 +61,10 @@ pub(super) fn answer(answers: &mut Answers<Node>) {
         let journal = after.journal.get_or_insert_default();
         journal.version += 1;
         journal.grace_ms = 3_600_000;
-        let mut answer = v1::PreviewChangeResponse::default();
-        answer.before = vec![before];
-        answer.after = vec![after];
+        let answer = v1::PreviewChangeResponse {
+            before: vec![before],
+            after: vec![after],
+        };
         Ok(answer)
     });
 }

@@ -104,13 +104,17 @@ async fn a_second_id_adds_no_money_and_is_no_news_once_it_is_joined() -> Result<
     for id in ["a", "b"] {
         assert_eq!(shop.sums(id).await?.paid_minor, 8_000);
         assert_eq!(shop.doubts(id).await?, [v1::EntryDoubt::SecondId]);
-        let mut answer = v1::AnswerEntryAction::default();
-        answer.invoice_id = id.to_owned();
-        answer.entry_id = format!("ch_{id}");
-        answer.same_as_entry_id = format!("pay-{id}-1");
+        let mut answer = v1::AnswerEntryAction {
+            invoice_id: id.to_owned(),
+            entry_id: format!("ch_{id}"),
+            same_as_entry_id: format!("pay-{id}-1"),
+            ..Default::default()
+        };
         answer.set_answer(v1::EntryAnswer::SamePayment);
-        let mut act = v1::ActRequest::default();
-        act.action = Some(v1::act_request::Action::AnswerEntry(answer));
+        let act = v1::ActRequest {
+            action: Some(v1::act_request::Action::AnswerEntry(answer)),
+            ..Default::default()
+        };
         shop.cluster.client.act(act).await?;
     }
     shop.load(&lines, 0, &["no news"]).await?;

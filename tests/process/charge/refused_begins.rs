@@ -120,8 +120,10 @@ async fn each_cause_of_a_refused_begin_is_listed_with_both_values() -> Result<()
     )?;
     let mut debt = invoice(STATED, "ana", 4_900);
     debt.currency = "EUR".to_owned();
-    let mut statement = v1::DebtStatement::default();
-    statement.invoice = Some(debt);
+    let mut statement = v1::DebtStatement {
+        invoice: Some(debt),
+        ..Default::default()
+    };
     statement.set_owner(v1::Owner::Api);
     client.state_debt(statement).await?;
     for case in cases.iter().filter(|case| case.id != STATED) {

@@ -414,14 +414,16 @@ async fn sessions_and_leases_keep_their_owner_across_nodes_and_restarts() -> Res
     }
     assert_eq!(actors_of(&owner, "acquired").await?, "worker (127.0.0.1)");
 
-    let mut work = v1::ClaimWorkRequest::default();
-    work.account = Some(v1::ProviderAccount::new("stripe", "acct_1", true));
-    work.claim = Some(v1::ClaimInvoicesRequest {
-        session_id: vec![7; 16],
-        seq: 2,
-        done_below: 0,
-        max: 1,
-    });
+    let work = v1::ClaimWorkRequest {
+        account: Some(v1::ProviderAccount::new("stripe", "acct_1", true)),
+        claim: Some(v1::ClaimInvoicesRequest {
+            session_id: vec![7; 16],
+            seq: 2,
+            done_below: 0,
+            max: 1,
+        }),
+        ..Default::default()
+    };
     let mut balances = BalanceServiceClient::new(bed.channel().await?);
     let foreign = balances.claim_work(bed.request("ben", work.clone())?).await;
     assert!(foreign.is_err(), "{foreign:?}");

@@ -112,11 +112,12 @@ impl Drop for OwnAttempt {
 
 /// Builds the request for Finish.
 pub(super) fn report(key: &str, token: FencingToken, outcome: Outcome) -> v1::FinishRequest {
-    let mut request = v1::FinishRequest::default();
-    request.key = key.to_owned();
-    request.token = token.0;
-    request.outcome = Some(outcome);
-    request
+    v1::FinishRequest {
+        key: key.to_owned(),
+        token: token.0,
+        outcome: Some(outcome),
+        ..Default::default()
+    }
 }
 
 /// Builds the report of a holder that sends nothing any more.

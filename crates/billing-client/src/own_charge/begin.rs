@@ -89,7 +89,6 @@ impl Client {
                     granted,
                 }))
             }
-            _ => Err(missing("answer that this client knows")),
         }
     }
 
@@ -117,9 +116,10 @@ impl Client {
         begin: &v1::BeginRequest,
         limit: Duration,
     ) -> Result<Option<v1::ChargeState>, Failure> {
-        let mut request = v1::GiveBackRequest::default();
-        request.invoice_id = begin.invoice_id.clone();
-        request.request_id = begin.request_id.clone();
+        let request = v1::GiveBackRequest {
+            invoice_id: begin.invoice_id.clone(),
+            request_id: begin.request_id.clone(),
+        };
         let open = self.open_call(Lane::Reports, limit).await?;
         let reply = if_known(self.call(Repeat::Freely, open.limits, request).await)?;
         Ok(reply.and_then(|reply| reply.value.state))

@@ -56,8 +56,9 @@ impl Client {
     /// Its `to_refund_minor` stays until you report the refund, so billingd does not make a refund
     /// happen only once.
     pub async fn get_own_invoice(&self, invoice_id: &str) -> Result<v1::OwnInvoice, Failure> {
-        let mut request = v1::GetOwnInvoiceRequest::default();
-        request.invoice_id = invoice_id.to_owned();
+        let request = v1::GetOwnInvoiceRequest {
+            invoice_id: invoice_id.to_owned(),
+        };
         self.invoice_after(request).await.map_err(Failure::of_read)
     }
 
@@ -69,9 +70,10 @@ impl Client {
         invoice_id: &str,
         reason: &str,
     ) -> Result<v1::OwnInvoice, Failure> {
-        let mut request = v1::CancelOwnInvoiceRequest::default();
-        request.invoice_id = invoice_id.to_owned();
-        request.reason = reason.to_owned();
+        let request = v1::CancelOwnInvoiceRequest {
+            invoice_id: invoice_id.to_owned(),
+            reason: reason.to_owned(),
+        };
         self.invoice_after(request).await
     }
 
@@ -85,9 +87,10 @@ impl Client {
         invoice_id: &str,
         retry_id: &str,
     ) -> Result<v1::OwnInvoice, Failure> {
-        let mut request = v1::RetryOwnInvoiceRequest::default();
-        request.invoice_id = invoice_id.to_owned();
-        request.retry_id = retry_id.to_owned();
+        let request = v1::RetryOwnInvoiceRequest {
+            invoice_id: invoice_id.to_owned(),
+            retry_id: retry_id.to_owned(),
+        };
         self.invoice_after(request).await
     }
 
@@ -98,12 +101,13 @@ impl Client {
         invoice_id: &str,
         transfer: OwnEntry,
     ) -> Result<v1::OwnInvoice, Failure> {
-        let mut request = v1::RecordOwnTransferRequest::default();
-        request.invoice_id = invoice_id.to_owned();
-        request.id = transfer.id;
-        request.amount_minor = transfer.amount_minor;
-        request.currency = transfer.currency;
-        request.at_unix_ms = transfer.at_unix_ms;
+        let request = v1::RecordOwnTransferRequest {
+            invoice_id: invoice_id.to_owned(),
+            id: transfer.id,
+            amount_minor: transfer.amount_minor,
+            currency: transfer.currency,
+            at_unix_ms: transfer.at_unix_ms,
+        };
         self.invoice_after(request).await
     }
 
@@ -114,12 +118,13 @@ impl Client {
         invoice_id: &str,
         note: OwnEntry,
     ) -> Result<v1::OwnInvoice, Failure> {
-        let mut request = v1::RecordOwnCreditNoteRequest::default();
-        request.invoice_id = invoice_id.to_owned();
-        request.id = note.id;
-        request.amount_minor = note.amount_minor;
-        request.currency = note.currency;
-        request.at_unix_ms = note.at_unix_ms;
+        let request = v1::RecordOwnCreditNoteRequest {
+            invoice_id: invoice_id.to_owned(),
+            id: note.id,
+            amount_minor: note.amount_minor,
+            currency: note.currency,
+            at_unix_ms: note.at_unix_ms,
+        };
         self.invoice_after(request).await
     }
 

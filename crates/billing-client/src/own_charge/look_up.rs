@@ -249,11 +249,12 @@ impl Client {
                 payment_id,
                 failure,
             } => {
-                let mut failed = Failed::default();
-                failed.payment_id = payment_id;
-                failed.code = failure.code;
-                failed.retry_in_ms = wait_ms(failure.retry_in);
-                failed.never = failure.never;
+                let failed = Failed {
+                    payment_id,
+                    code: failure.code,
+                    retry_in_ms: wait_ms(failure.retry_in),
+                    never: failure.never,
+                };
                 Found::Failed(failed)
             }
             LookUpOutcome::NoPayment => Found::NoPayment(NoPayment::default()),
@@ -275,10 +276,11 @@ impl Client {
                 return self.report_payment(news.reference(&asked.key)).await;
             }
         };
-        let mut request = v1::AnswerLookUpRequest::default();
-        request.key = asked.key.clone();
-        request.ticket = asked.look_up_ticket.clone();
-        request.answer = Some(answer);
+        let request = v1::AnswerLookUpRequest {
+            key: asked.key.clone(),
+            ticket: asked.look_up_ticket.clone(),
+            answer: Some(answer),
+        };
         self.state_after(request).await
     }
 }

@@ -133,9 +133,10 @@ impl Client {
         stopped_holder: &str,
         evidence: &str,
     ) -> Result<v1::ChargeState, Failure> {
-        let mut found = NotCharged::default();
-        found.stopped_holder = stopped_holder.to_owned();
-        found.evidence = evidence.to_owned();
+        let found = NotCharged {
+            stopped_holder: stopped_holder.to_owned(),
+            evidence: evidence.to_owned(),
+        };
         let request = attempt::report(key, FencingToken::NONE, Outcome::NotCharged(found));
         self.finish_own_charge(request, self.inner.deadline).await
     }

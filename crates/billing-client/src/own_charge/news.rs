@@ -32,10 +32,12 @@ pub struct PaymentNews(v1::ReportPaymentRequest);
 
 impl PaymentNews {
     fn new(invoice_id: &str, payment_id: &str, status: Status) -> Self {
-        let mut request = v1::ReportPaymentRequest::default();
-        request.invoice_id = invoice_id.to_owned();
-        request.payment_id = payment_id.to_owned();
-        request.status = Some(status);
+        let request = v1::ReportPaymentRequest {
+            invoice_id: invoice_id.to_owned(),
+            payment_id: payment_id.to_owned(),
+            status: Some(status),
+            ..Default::default()
+        };
         Self(request)
     }
 
@@ -59,24 +61,28 @@ impl PaymentNews {
 
     /// The provider has the money. Without `amount_minor`, it is the amount of the permission.
     pub fn succeeded(invoice_id: &str, payment_id: &str, amount_minor: Option<i64>) -> Self {
-        let mut succeeded = Succeeded::default();
-        succeeded.amount_minor = amount_minor;
+        let succeeded = Succeeded {
+            amount_minor,
+            ..Default::default()
+        };
         Self::new(invoice_id, payment_id, Status::Succeeded(succeeded))
     }
 
     /// The provider has accepted the payment or presents it again, and has not decided yet.
     pub fn pending(invoice_id: &str, payment_id: &str, expected_in: Option<Duration>) -> Self {
-        let mut pending = Pending::default();
-        pending.expected_in_ms = wait_ms(expected_in);
+        let pending = Pending {
+            expected_in_ms: wait_ms(expected_in),
+        };
         Self::new(invoice_id, payment_id, Status::Pending(pending))
     }
 
     /// The payment has failed for good. While the provider may retry it, it is pending.
     pub fn failed(invoice_id: &str, payment_id: &str, failure: PaymentFailure) -> Self {
-        let mut failed = Failed::default();
-        failed.code = failure.code;
-        failed.retry_in_ms = wait_ms(failure.retry_in);
-        failed.never = failure.never;
+        let failed = Failed {
+            code: failure.code,
+            retry_in_ms: wait_ms(failure.retry_in),
+            never: failure.never,
+        };
         Self::new(invoice_id, payment_id, Status::Failed(failed))
     }
 
@@ -107,8 +113,9 @@ impl PaymentNews {
     /// is the id of that return or refund. Give both a date with [`PaymentNews::at`], or a person
     /// must say which is newer.
     pub fn reversed(invoice_id: &str, payment_id: &str, reversed_id: &str) -> Self {
-        let mut reversed = Reversed::default();
-        reversed.id = reversed_id.to_owned();
+        let reversed = Reversed {
+            id: reversed_id.to_owned(),
+        };
         Self::new(invoice_id, payment_id, Status::Reversed(reversed))
     }
 
@@ -129,9 +136,10 @@ impl PaymentNews {
     /// States that the provider shows only a day, from its `first` to its `last` millisecond. Other
     /// news of that day may then be earlier or later. [`PaymentNews::at`] must lie in that day.
     pub fn day(mut self, first: SystemTime, last: SystemTime) -> Self {
-        let mut day = Day::default();
-        day.first_unix_ms = unix_ms(first);
-        day.last_unix_ms = unix_ms(last);
+        let day = Day {
+            first_unix_ms: unix_ms(first),
+            last_unix_ms: unix_ms(last),
+        };
         self.0.day = Some(day);
         self
     }
@@ -164,10 +172,10 @@ pub(super) fn unix_ms(at: SystemTime) -> i64 {
 }
 
 fn money_back(id: &str, amount_minor: i64) -> MoneyBack {
-    let mut back = MoneyBack::default();
-    back.id = id.to_owned();
-    back.amount_minor = amount_minor;
-    back
+    MoneyBack {
+        id: id.to_owned(),
+        amount_minor,
+    }
 }
 
 impl Client {

@@ -33,11 +33,13 @@ impl OwnCharge {
     /// `total_minor` is the whole invoice in the currency's minor unit, such as cents. The cluster
     /// refuses another total, currency or customer than it has recorded for this id.
     pub fn new(invoice_id: &str, total_minor: i64, currency: &str, customer_id: &str) -> Self {
-        let mut request = v1::BeginRequest::default();
-        request.invoice_id = invoice_id.to_owned();
-        request.total_minor = total_minor;
-        request.currency = currency.to_owned();
-        request.customer_id = customer_id.to_owned();
+        let request = v1::BeginRequest {
+            invoice_id: invoice_id.to_owned(),
+            total_minor,
+            currency: currency.to_owned(),
+            customer_id: customer_id.to_owned(),
+            ..Default::default()
+        };
         Self {
             request,
             report_for: REPORT_FOR,
@@ -333,8 +335,9 @@ impl ChargeOutcome {
 
     pub(super) fn to_wire(&self) -> Outcome {
         let unknown = |detail: &str| {
-            let mut unknown = Unknown::default();
-            unknown.detail = detail.to_owned();
+            let unknown = Unknown {
+                detail: detail.to_owned(),
+            };
             Outcome::Unknown(unknown)
         };
         match self {
@@ -354,34 +357,41 @@ impl ChargeOutcome {
                 expected_in,
             } => Outcome::Pending(pending_to_wire(payment_id, *expected_in)),
             Self::Declined { code, retry_in } => {
-                let mut declined = Declined::default();
-                declined.code = code.clone();
-                declined.retry_in_ms = wait_ms(*retry_in);
+                let declined = Declined {
+                    code: code.clone(),
+                    retry_in_ms: wait_ms(*retry_in),
+                    ..Default::default()
+                };
                 Outcome::Declined(declined)
             }
             Self::DeclinedForGood { code } => {
-                let mut declined = Declined::default();
-                declined.code = code.clone();
-                declined.never = true;
+                let declined = Declined {
+                    code: code.clone(),
+                    never: true,
+                    ..Default::default()
+                };
                 Outcome::Declined(declined)
             }
             Self::PaymentFailed {
                 payment_id,
                 failure,
             } => {
-                let mut declined = Declined::default();
-                declined.payment_id = payment_id.clone();
-                declined.code = failure.code.clone();
-                declined.never = failure.never;
+                let mut declined = Declined {
+                    payment_id: payment_id.clone(),
+                    code: failure.code.clone(),
+                    never: failure.never,
+                    ..Default::default()
+                };
                 if !failure.never {
                     declined.retry_in_ms = wait_ms(failure.retry_in);
                 }
                 Outcome::Declined(declined)
             }
             Self::NotSent { detail, retry_in } => {
-                let mut not_sent = NotSent::default();
-                not_sent.detail = detail.clone();
-                not_sent.retry_in_ms = wait_ms(*retry_in);
+                let not_sent = NotSent {
+                    detail: detail.clone(),
+                    retry_in_ms: wait_ms(*retry_in),
+                };
                 Outcome::NotSent(not_sent)
             }
             Self::Unknown(detail) => unknown(detail),
@@ -429,17 +439,18 @@ pub(super) fn wait_ms(wait: Option<Duration>) -> u64 {
 }
 
 pub(super) fn charged_to_wire(payment_id: &str, amount_minor: Option<i64>) -> Charged {
-    let mut charged = Charged::default();
-    charged.payment_id = payment_id.to_owned();
-    charged.amount_minor = amount_minor;
-    charged
+    Charged {
+        payment_id: payment_id.to_owned(),
+        amount_minor,
+        ..Default::default()
+    }
 }
 
 pub(super) fn pending_to_wire(payment_id: &str, expected_in: Option<Duration>) -> Pending {
-    let mut pending = Pending::default();
-    pending.payment_id = payment_id.to_owned();
-    pending.expected_in_ms = wait_ms(expected_in);
-    pending
+    Pending {
+        payment_id: payment_id.to_owned(),
+        expected_in_ms: wait_ms(expected_in),
+    }
 }
 
 /// How a call of [`Client::charge_once`] has ended.

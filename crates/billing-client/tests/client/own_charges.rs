@@ -27,11 +27,14 @@ fn cluster() -> Result<(Arc<FakeServer>, Client)> {
     for address in NODES {
         let mut answers = Answers::new(());
         answers.unary(|(), _: v1::BeginRequest| {
-            let mut permission = v1::Permission::default();
-            permission.send_within_ms = SEND_WINDOW.as_millis() as u64;
-            permission.expires_in_ms = 300_000;
-            let mut response = v1::BeginResponse::default();
-            response.answer = Some(v1::begin_response::Answer::Permission(permission));
+            let mut permission = v1::Permission {
+                send_within_ms: SEND_WINDOW.as_millis() as u64,
+                expires_in_ms: 300_000,
+                ..Default::default()
+            };
+            let mut response = v1::BeginResponse {
+                answer: Some(v1::begin_response::Answer::Permission(permission)),
+            };
             Ok(response)
         });
         answers.unary(|(), request: v1::FinishRequest| {
@@ -47,8 +50,7 @@ fn cluster() -> Result<(Arc<FakeServer>, Client)> {
                 }
                 _ => state.set_reason(v1::ChargeReason::NeedsPerson),
             }
-            let mut response = v1::FinishResponse::default();
-            response.state = Some(state);
+            let mut response = v1::FinishResponse { state: Some(state) };
             Ok(response)
         });
         server.add_node(address, answers);

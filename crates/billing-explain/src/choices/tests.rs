@@ -499,9 +499,11 @@ fn given(kind: NextStepKind, step: &str, facts: &str) -> InvoiceFacts {
             ["holders", "ended"] => own_charge(&mut message).holders_ended = true,
             ["in", "flight"] => invoice.open_attempt.get_or_insert_default().look_up_in_ms = 1_000,
             [status @ ("pending" | "unclear"), id] => {
-                let mut pending = v1::PendingPayment::default();
-                pending.payment_id = id.to_owned();
-                pending.unclear = status == "unclear";
+                let mut pending = v1::PendingPayment {
+                    payment_id: id.to_owned(),
+                    unclear: status == "unclear",
+                    ..Default::default()
+                };
                 own_charge(&mut message).pending.push(pending);
             }
             ["repeats", id] => {

@@ -30,20 +30,20 @@ pub fn event(
     current: Option<&EventInvoiceView>,
 ) -> v1::Event {
     let debt = current.and_then(|current| current.debt.as_ref());
-    let mut event = v1::Event::default();
-    event.cursor = cursor;
-    event.kind = kind(record, current).to_owned();
-    event.invoice_id = invoice.to_string();
-    event.at_unix_ms = record.wall.0.cast_signed();
-    event.actor = record.actor.to_string();
-    event.entry = entry_of(record, current);
-    event.reason = reason(record);
-    event.detail = match record.decision() {
-        Some(words) => words.to_string(),
-        None => describe(&record.what, debt.map(|debt| debt.currency)),
-    };
-    event.current = current.map(invoice_now);
-    event
+    v1::Event {
+        cursor,
+        kind: kind(record, current).to_owned(),
+        invoice_id: invoice.to_string(),
+        at_unix_ms: record.wall.0.cast_signed(),
+        actor: record.actor.to_string(),
+        entry: entry_of(record, current),
+        reason: reason(record),
+        detail: match record.decision() {
+            Some(words) => words.to_string(),
+            None => describe(&record.what, debt.map(|debt| debt.currency)),
+        },
+        current: current.map(invoice_now),
+    }
 }
 
 fn kind(record: &AuditRecord, current: Option<&EventInvoiceView>) -> &'static str {
@@ -156,9 +156,11 @@ fn unlisted_entry(record: &AuditRecord, id: &Reference) -> Option<v1::EventEntry
             ))
         }
         AuditEvent::DisputeWon { .. } => {
-            let mut won = v1::EventEntry::default();
-            won.id = id.to_string();
-            won.kind = name(EventKind::Dispute).to_owned();
+            let won = v1::EventEntry {
+                id: id.to_string(),
+                kind: name(EventKind::Dispute).to_owned(),
+                ..Default::default()
+            };
             Some(won)
         }
         _ => None,
@@ -186,39 +188,39 @@ fn entry(
         EntryKind::Refund { .. } => EventKind::Refund,
         EntryKind::Dispute { .. } => EventKind::Dispute,
     };
-    let mut entry = v1::EventEntry::default();
-    entry.id = id.to_string();
-    entry.kind = name(recorded_by).to_owned();
-    entry.amount_minor = minor(amount);
-    entry.currency = text_or_empty(currency.as_ref());
-    entry.payment_id = text_or_empty(kind.payment());
-    entry
+    v1::EventEntry {
+        id: id.to_string(),
+        kind: name(recorded_by).to_owned(),
+        amount_minor: minor(amount),
+        currency: text_or_empty(currency.as_ref()),
+        payment_id: text_or_empty(kind.payment()),
+    }
 }
 
 fn invoice_now(view: &EventInvoiceView) -> v1::EventInvoice {
     let debt = view.debt.as_ref();
-    let mut invoice = v1::EventInvoice::default();
-    invoice.status = view.status.to_string();
-    invoice.customer_id = text_or_empty(debt.map(|debt| &debt.customer));
-    invoice.currency = text_or_empty(debt.map(|debt| &debt.currency));
-    invoice.total_minor = minor(debt.map_or(0, |debt| debt.total.get()));
-    invoice.version = view.version;
-    invoice.credited_minor = minor(view.balance.credited);
-    invoice.owed_minor = minor(view.balance.owed);
-    invoice.paid_minor = minor(view.balance.paid);
-    invoice.returned_minor = minor(view.balance.disputed);
-    invoice.refunded_minor = minor(view.balance.refunded);
-    invoice.due_minor = minor(view.balance.due);
-    invoice.to_refund_minor = minor(view.balance.to_refund);
-    invoice.needs_person = view.need.is_some();
-    invoice.person_reason = text_or_empty(view.need.map(PersonReason::as_str).as_ref());
-    invoice.entries = view
-        .entries
-        .iter()
-        .filter(|entry| entry.counted > 0)
-        .map(|entry| listed_entry(entry, entry.counted))
-        .collect();
-    invoice
+    v1::EventInvoice {
+        status: view.status.to_string(),
+        customer_id: text_or_empty(debt.map(|debt| &debt.customer)),
+        currency: text_or_empty(debt.map(|debt| &debt.currency)),
+        total_minor: minor(debt.map_or(0, |debt| debt.total.get())),
+        version: view.version,
+        credited_minor: minor(view.balance.credited),
+        owed_minor: minor(view.balance.owed),
+        paid_minor: minor(view.balance.paid),
+        returned_minor: minor(view.balance.disputed),
+        refunded_minor: minor(view.balance.refunded),
+        due_minor: minor(view.balance.due),
+        to_refund_minor: minor(view.balance.to_refund),
+        needs_person: view.need.is_some(),
+        person_reason: text_or_empty(view.need.map(PersonReason::as_str).as_ref()),
+        entries: view
+            .entries
+            .iter()
+            .filter(|entry| entry.counted > 0)
+            .map(|entry| listed_entry(entry, entry.counted))
+            .collect(),
+    }
 }
 
 fn minor(sum: u64) -> i64 {

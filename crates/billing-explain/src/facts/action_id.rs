@@ -19,9 +19,11 @@ pub struct ActionId {
 impl ActionId {
     /// Builds the undo of this action. `reason` may be empty.
     pub fn undo(self, invoice_id: &str, reason: &str) -> v1::UndoAction {
-        let mut action = v1::UndoableAction::default();
-        action.number = self.number;
-        action.recorded_at = self.recorded_at.map(timestamp);
+        let action = v1::UndoableAction {
+            number: self.number,
+            recorded_at: self.recorded_at.map(timestamp),
+            ..Default::default()
+        };
         v1::UndoAction::new(invoice_id, &action, reason)
     }
 }

@@ -86,8 +86,10 @@ impl From<v1::InvoiceBalance> for InvoiceFacts {
 
 impl From<v1::GetInvoiceResponse> for InvoiceFacts {
     fn from(invoice: v1::GetInvoiceResponse) -> InvoiceFacts {
-        let mut message = v1::InvoiceBalance::default();
-        message.invoice = Some(invoice);
+        let message = v1::InvoiceBalance {
+            invoice: Some(invoice),
+            ..Default::default()
+        };
         InvoiceFacts::from(message)
     }
 }

@@ -7,24 +7,27 @@ use super::InvoiceFacts;
 
 /// A PENDING invoice of 80.00 EUR, as a node without balances describes it.
 fn pending_80() -> v1::InvoiceBalance {
-    let mut message = v1::InvoiceBalance::default();
-    message.invoice = Some(v1::GetInvoiceResponse {
-        invoice: Some(v1::Invoice {
-            invoice_id: "inv-1".into(),
-            customer_id: "ana".into(),
-            amount_minor: 8000,
-            currency: "EUR".into(),
-            ..v1::Invoice::default()
+    v1::InvoiceBalance {
+        invoice: Some(v1::GetInvoiceResponse {
+            invoice: Some(v1::Invoice {
+                invoice_id: "inv-1".into(),
+                customer_id: "ana".into(),
+                amount_minor: 8000,
+                currency: "EUR".into(),
+                ..v1::Invoice::default()
+            }),
+            status: v1::InvoiceStatus::Pending.into(),
+            ..v1::GetInvoiceResponse::default()
         }),
-        status: v1::InvoiceStatus::Pending.into(),
-        ..v1::GetInvoiceResponse::default()
-    });
-    message
+        ..Default::default()
+    }
 }
 
 fn entry(id: &str, kind: EntryKind, amount_minor: i64) -> v1::Entry {
-    let mut entry = v1::Entry::default();
-    entry.entry_id = id.into();
+    let mut entry = v1::Entry {
+        entry_id: id.into(),
+        ..Default::default()
+    };
     entry.set_kind(kind);
     entry.amount_minor = amount_minor;
     entry

@@ -88,10 +88,11 @@ pub async fn beginning_with(visit: &Visit<'_>, text: &str) -> Html {
         let Ok(prefix) = customer_id(&name) else {
             continue;
         };
-        let mut request = v1::ListCustomersRequest::default();
-        request.prefix = prefix.to_string();
-        request.max = CUSTOMERS_SHOWN;
-        request.stale_ok = true;
+        let request = v1::ListCustomersRequest {
+            prefix: prefix.to_string(),
+            max: CUSTOMERS_SHOWN,
+            stale_ok: true,
+        };
         if let Ok(response) = visit.api.reports().list_customers(request).await {
             found.extend(response.into_inner().customer_ids);
         }

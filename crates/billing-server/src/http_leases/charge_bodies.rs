@@ -257,23 +257,25 @@ impl TryFrom<BeginRequest> for v1::BeginRequest {
         // With a token, the service would not check this field.
         HolderId::new(&request.holder)
             .map_err(|why| Problem::of_charge(Failure::Rejected(why.into())))?;
-        let mut begin = v1::BeginRequest::default();
-        begin.invoice_id = request.invoice_id;
-        begin.total_minor = request.total_minor;
-        begin.currency = request.currency;
-        begin.customer_id = request.customer_id;
-        begin.amount_minor = request.amount_minor;
-        begin.holder = request.holder;
-        begin.request_id = request_id;
-        begin.repeat = request.repeat.unwrap_or(false);
-        begin.ttl_ms = request.ttl_ms.map_or(Ok(0), check_ttl)?;
-        begin.token = request.token.as_deref().map_or(Ok(0), parse_token)?;
-        begin.send_window_ms = zero_if_unset("send_window_ms", request.send_window_ms)?;
-        begin.in_flight_ms = zero_if_unset("in_flight_ms", request.in_flight_ms)?;
-        begin.keys_honoured_ms = u64::try_from(request.keys_honoured_ms.unwrap_or(0))
-            .map_err(|_| invalid_field("keys_honoured_ms"))?;
-        begin.sends_reference = request.sends_reference.unwrap_or(false);
-        begin.has_look_up = request.has_look_up.unwrap_or(false);
+        let mut begin = v1::BeginRequest {
+            invoice_id: request.invoice_id,
+            total_minor: request.total_minor,
+            currency: request.currency,
+            customer_id: request.customer_id,
+            amount_minor: request.amount_minor,
+            holder: request.holder,
+            request_id,
+            repeat: request.repeat.unwrap_or(false),
+            ttl_ms: request.ttl_ms.map_or(Ok(0), check_ttl)?,
+            token: request.token.as_deref().map_or(Ok(0), parse_token)?,
+            send_window_ms: zero_if_unset("send_window_ms", request.send_window_ms)?,
+            in_flight_ms: zero_if_unset("in_flight_ms", request.in_flight_ms)?,
+            keys_honoured_ms: u64::try_from(request.keys_honoured_ms.unwrap_or(0))
+                .map_err(|_| invalid_field("keys_honoured_ms"))?,
+            sends_reference: request.sends_reference.unwrap_or(false),
+            has_look_up: request.has_look_up.unwrap_or(false),
+            ..Default::default()
+        };
         if request.provider.as_deref() == Some("") {
             return Err(invalid_field("provider"));
         }
@@ -291,46 +293,54 @@ impl TryFrom<FinishRequest> for v1::FinishRequest {
         let retry_in_ms = wait_ms(request.retry_in_ms);
         let outcome = match request.outcome.unwrap_or(Outcome::Unknown) {
             Outcome::Charged => {
-                let mut charged = Charged::default();
-                charged.payment_id = payment_id(request.payment_id);
-                charged.amount_minor = request.amount_minor;
-                charged.currency = request.currency.unwrap_or_default();
+                let charged = Charged {
+                    payment_id: payment_id(request.payment_id),
+                    amount_minor: request.amount_minor,
+                    currency: request.currency.unwrap_or_default(),
+                };
                 finish_request::Outcome::Charged(charged)
             }
             Outcome::Pending => {
-                let mut pending = Pending::default();
-                pending.payment_id = payment_id(request.payment_id);
-                pending.expected_in_ms = wait_ms(request.expected_in_ms);
+                let pending = Pending {
+                    payment_id: payment_id(request.payment_id),
+                    expected_in_ms: wait_ms(request.expected_in_ms),
+                };
                 finish_request::Outcome::Pending(pending)
             }
             Outcome::Declined => {
-                let mut declined = Declined::default();
-                declined.payment_id = text(request.payment_id);
-                declined.code = text(request.code);
-                declined.retry_in_ms = retry_in_ms;
-                declined.never = request.never.unwrap_or(false);
+                let declined = Declined {
+                    payment_id: text(request.payment_id),
+                    code: text(request.code),
+                    retry_in_ms,
+                    never: request.never.unwrap_or(false),
+                };
                 finish_request::Outcome::Declined(declined)
             }
             Outcome::NotSent => {
-                let mut not_sent = NotSent::default();
-                not_sent.detail = text(request.detail);
-                not_sent.retry_in_ms = retry_in_ms;
+                let not_sent = NotSent {
+                    detail: text(request.detail),
+                    retry_in_ms,
+                };
                 finish_request::Outcome::NotSent(not_sent)
             }
             Outcome::Unknown => {
-                let mut unknown = Unknown::default();
-                unknown.detail = text(request.detail);
+                let unknown = Unknown {
+                    detail: text(request.detail),
+                };
                 finish_request::Outcome::Unknown(unknown)
             }
             Outcome::NotCharged => {
-                let mut found = NotCharged::default();
-                found.stopped_holder = request.stopped_holder.unwrap_or_default();
-                found.evidence = text(request.evidence);
+                let found = NotCharged {
+                    stopped_holder: request.stopped_holder.unwrap_or_default(),
+                    evidence: text(request.evidence),
+                };
                 finish_request::Outcome::NotCharged(found)
             }
         };
-        let mut finish = v1::FinishRequest::default();
-        finish.key = request.key;
+        let mut finish = v1::FinishRequest {
+            key: request.key,
+            ..Default::default()
+        };
         let is_payment = matches!(request.outcome, Some(Outcome::Charged | Outcome::Pending));
         finish.token = match request.token {
             Some(Value::String(token)) => parse_token(&token)?,

@@ -71,12 +71,16 @@ async fn begin(
 /// the caller would send its request with an empty reference, by which no look-up finds it.
 async fn refuse_without_reference(caller: &HttpCaller, permission: v1::Permission) -> Problem {
     let why = "sends_reference needs release 0.7 on all nodes";
-    let mut not_sent = NotSent::default();
-    not_sent.detail = why.to_owned();
-    let mut request = v1::FinishRequest::default();
-    request.key = permission.key;
-    request.token = permission.token;
-    request.outcome = Some(Outcome::NotSent(not_sent));
+    let not_sent = NotSent {
+        detail: why.to_owned(),
+        ..Default::default()
+    };
+    let request = v1::FinishRequest {
+        key: permission.key,
+        token: permission.token,
+        outcome: Some(Outcome::NotSent(not_sent)),
+        ..Default::default()
+    };
     let mut charges = caller.own_charges();
     let call = charges.finish(caller.request(request));
     match caller.response(call).await {

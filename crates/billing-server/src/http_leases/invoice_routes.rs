@@ -127,8 +127,9 @@ async fn get_own_invoice(
     caller: HttpCaller,
     JsonBody(body): JsonBody<GetOwnInvoiceRequest>,
 ) -> Result<Response, Problem> {
-    let mut request = v1::GetOwnInvoiceRequest::default();
-    request.invoice_id = body.invoice_id;
+    let request = v1::GetOwnInvoiceRequest {
+        invoice_id: body.invoice_id,
+    };
     let mut invoices = caller.own_invoices();
     let call = invoices.get_own_invoice(caller.request(request));
     answer(caller.response(call).await.map_err(Failure::of_read))
@@ -146,9 +147,10 @@ async fn cancel_own_invoice(
     caller: HttpCaller,
     JsonBody(body): JsonBody<CancelOwnInvoiceRequest>,
 ) -> Result<Response, Problem> {
-    let mut request = v1::CancelOwnInvoiceRequest::default();
-    request.invoice_id = body.invoice_id;
-    request.reason = body.reason.unwrap_or_default();
+    let request = v1::CancelOwnInvoiceRequest {
+        invoice_id: body.invoice_id,
+        reason: body.reason.unwrap_or_default(),
+    };
     let mut invoices = caller.own_invoices();
     let call = invoices.cancel_own_invoice(caller.request(request));
     answer(caller.response(call).await)
@@ -166,9 +168,10 @@ async fn retry_own_invoice(
     caller: HttpCaller,
     JsonBody(body): JsonBody<RetryOwnInvoiceRequest>,
 ) -> Result<Response, Problem> {
-    let mut request = v1::RetryOwnInvoiceRequest::default();
-    request.invoice_id = body.invoice_id;
-    request.retry_id = payment_id(Some(body.retry_id));
+    let request = v1::RetryOwnInvoiceRequest {
+        invoice_id: body.invoice_id,
+        retry_id: payment_id(Some(body.retry_id)),
+    };
     let mut invoices = caller.own_invoices();
     let call = invoices.retry_own_invoice(caller.request(request));
     answer(caller.response(call).await)
@@ -185,14 +188,15 @@ async fn record_own_transfer(
     caller: HttpCaller,
     JsonBody(body): JsonBody<RecordOwnEntryRequest>,
 ) -> Result<Response, Problem> {
-    let mut request = v1::RecordOwnTransferRequest::default();
-    request.invoice_id = body.invoice_id;
-    request.id = payment_id(Some(body.id));
-    request.amount_minor = body
-        .amount_minor
-        .ok_or_else(|| invalid_field("amount_minor"))?;
-    request.currency = body.currency;
-    request.at_unix_ms = zero_if_unset("at_unix_ms", body.at_unix_ms)?;
+    let request = v1::RecordOwnTransferRequest {
+        invoice_id: body.invoice_id,
+        id: payment_id(Some(body.id)),
+        amount_minor: body
+            .amount_minor
+            .ok_or_else(|| invalid_field("amount_minor"))?,
+        currency: body.currency,
+        at_unix_ms: zero_if_unset("at_unix_ms", body.at_unix_ms)?,
+    };
     let mut invoices = caller.own_invoices();
     let call = invoices.record_own_transfer(caller.request(request));
     answer(caller.response(call).await)
@@ -209,14 +213,15 @@ async fn record_own_credit_note(
     caller: HttpCaller,
     JsonBody(body): JsonBody<RecordOwnEntryRequest>,
 ) -> Result<Response, Problem> {
-    let mut request = v1::RecordOwnCreditNoteRequest::default();
-    request.invoice_id = body.invoice_id;
-    request.id = payment_id(Some(body.id));
-    request.amount_minor = body
-        .amount_minor
-        .ok_or_else(|| invalid_field("amount_minor"))?;
-    request.currency = body.currency;
-    request.at_unix_ms = zero_if_unset("at_unix_ms", body.at_unix_ms)?;
+    let request = v1::RecordOwnCreditNoteRequest {
+        invoice_id: body.invoice_id,
+        id: payment_id(Some(body.id)),
+        amount_minor: body
+            .amount_minor
+            .ok_or_else(|| invalid_field("amount_minor"))?,
+        currency: body.currency,
+        at_unix_ms: zero_if_unset("at_unix_ms", body.at_unix_ms)?,
+    };
     let mut invoices = caller.own_invoices();
     let call = invoices.record_own_credit_note(caller.request(request));
     answer(caller.response(call).await)

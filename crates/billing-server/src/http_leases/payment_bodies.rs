@@ -182,18 +182,19 @@ fn required_id(field: &str, value: Option<Value>) -> Result<String, Problem> {
 }
 
 fn money_back(id: Option<Value>, amount_minor: Option<i64>) -> Result<MoneyBack, Problem> {
-    let mut back = MoneyBack::default();
-    back.id = required_id("id", id)?;
-    back.amount_minor = amount_minor.ok_or_else(|| invalid_field("amount_minor"))?;
+    let back = MoneyBack {
+        id: required_id("id", id)?,
+        amount_minor: amount_minor.ok_or_else(|| invalid_field("amount_minor"))?,
+    };
     Ok(back)
 }
 
 impl From<Day> for report_payment_request::Day {
     fn from(day: Day) -> Self {
-        let mut converted = Self::default();
-        converted.first_unix_ms = day.first_unix_ms.unwrap_or_default();
-        converted.last_unix_ms = day.last_unix_ms.unwrap_or_default();
-        converted
+        Self {
+            first_unix_ms: day.first_unix_ms.unwrap_or_default(),
+            last_unix_ms: day.last_unix_ms.unwrap_or_default(),
+        }
     }
 }
 
@@ -203,21 +204,24 @@ impl TryFrom<ReportPaymentRequest> for v1::ReportPaymentRequest {
     fn try_from(request: ReportPaymentRequest) -> Result<Self, Problem> {
         let status = match request.status {
             Status::Succeeded => {
-                let mut succeeded = Succeeded::default();
-                succeeded.amount_minor = request.amount_minor;
-                succeeded.currency = request.currency.unwrap_or_default();
+                let succeeded = Succeeded {
+                    amount_minor: request.amount_minor,
+                    currency: request.currency.unwrap_or_default(),
+                };
                 report_payment_request::Status::Succeeded(succeeded)
             }
             Status::Pending => {
-                let mut pending = report_payment_request::Pending::default();
-                pending.expected_in_ms = wait_ms(request.expected_in_ms);
+                let pending = report_payment_request::Pending {
+                    expected_in_ms: wait_ms(request.expected_in_ms),
+                };
                 report_payment_request::Status::Pending(pending)
             }
             Status::Failed => {
-                let mut failed = report_payment_request::Failed::default();
-                failed.code = text(request.code);
-                failed.retry_in_ms = wait_ms(request.retry_in_ms);
-                failed.never = request.never.unwrap_or(false);
+                let failed = report_payment_request::Failed {
+                    code: text(request.code),
+                    retry_in_ms: wait_ms(request.retry_in_ms),
+                    never: request.never.unwrap_or(false),
+                };
                 report_payment_request::Status::Failed(failed)
             }
             Status::Returned => {
@@ -229,18 +233,21 @@ impl TryFrom<ReportPaymentRequest> for v1::ReportPaymentRequest {
                 report_payment_request::Status::Refunded(back)
             }
             Status::Reversed => {
-                let mut reversed = report_payment_request::Reversed::default();
-                reversed.id = required_id("id", request.id)?;
+                let reversed = report_payment_request::Reversed {
+                    id: required_id("id", request.id)?,
+                };
                 report_payment_request::Status::Reversed(reversed)
             }
         };
-        let mut news = v1::ReportPaymentRequest::default();
-        news.invoice_id = request.invoice_id;
-        news.payment_id = required_id("payment_id", Some(request.payment_id))?;
-        news.reference = request.reference.unwrap_or_default();
-        news.at_unix_ms = zero_if_unset("at_unix_ms", request.at_unix_ms)?;
-        news.day = request.day.map(Into::into);
-        news.status = Some(status);
+        let news = v1::ReportPaymentRequest {
+            invoice_id: request.invoice_id,
+            payment_id: required_id("payment_id", Some(request.payment_id))?,
+            reference: request.reference.unwrap_or_default(),
+            at_unix_ms: zero_if_unset("at_unix_ms", request.at_unix_ms)?,
+            day: request.day.map(Into::into),
+            status: Some(status),
+            ..Default::default()
+        };
         Ok(news)
     }
 }
@@ -251,33 +258,36 @@ impl TryFrom<AnswerLookUpRequest> for v1::AnswerLookUpRequest {
     fn try_from(request: AnswerLookUpRequest) -> Result<Self, Problem> {
         let answer = match request.answer {
             Answer::Charged => {
-                let mut charged = finish_request::Charged::default();
-                charged.payment_id = payment_id(request.payment_id);
-                charged.amount_minor = request.amount_minor;
-                charged.currency = request.currency.unwrap_or_default();
+                let charged = finish_request::Charged {
+                    payment_id: payment_id(request.payment_id),
+                    amount_minor: request.amount_minor,
+                    currency: request.currency.unwrap_or_default(),
+                };
                 answer_look_up_request::Answer::Charged(charged)
             }
             Answer::Pending => {
-                let mut pending = finish_request::Pending::default();
-                pending.payment_id = required_id("payment_id", request.payment_id)?;
-                pending.expected_in_ms = wait_ms(request.expected_in_ms);
+                let pending = finish_request::Pending {
+                    payment_id: required_id("payment_id", request.payment_id)?,
+                    expected_in_ms: wait_ms(request.expected_in_ms),
+                };
                 answer_look_up_request::Answer::Pending(pending)
             }
             Answer::Failed => {
-                let mut failed = answer_look_up_request::Failed::default();
-                // Without an id, the caller may mean that its look-up has failed.
-                failed.payment_id = required_id("payment_id", request.payment_id)?;
-                failed.code = text(request.code);
-                failed.retry_in_ms = wait_ms(request.retry_in_ms);
-                failed.never = request.never.unwrap_or(false);
-                answer_look_up_request::Answer::Failed(failed)
+                answer_look_up_request::Answer::Failed(answer_look_up_request::Failed {
+                    // Without an id, the caller may mean that its look-up has failed.
+                    payment_id: required_id("payment_id", request.payment_id)?,
+                    code: text(request.code),
+                    retry_in_ms: wait_ms(request.retry_in_ms),
+                    never: request.never.unwrap_or(false),
+                })
             }
             Answer::Returned | Answer::Refunded => {
                 let back = money_back(request.id, request.amount_minor)?;
-                let mut found = answer_look_up_request::MoneyBack::default();
-                found.payment_id = required_id("payment_id", request.payment_id)?;
-                found.id = back.id;
-                found.amount_minor = back.amount_minor;
+                let found = answer_look_up_request::MoneyBack {
+                    payment_id: required_id("payment_id", request.payment_id)?,
+                    id: back.id,
+                    amount_minor: back.amount_minor,
+                };
                 if matches!(request.answer, Answer::Returned) {
                     answer_look_up_request::Answer::Returned(found)
                 } else {
@@ -290,10 +300,11 @@ impl TryFrom<AnswerLookUpRequest> for v1::AnswerLookUpRequest {
             }
             Answer::NoPayment => answer_look_up_request::Answer::NoPayment(NoPayment::default()),
         };
-        let mut found = v1::AnswerLookUpRequest::default();
-        found.key = request.key;
-        found.ticket = request.ticket;
-        found.answer = Some(answer);
+        let found = v1::AnswerLookUpRequest {
+            key: request.key,
+            ticket: request.ticket,
+            answer: Some(answer),
+        };
         Ok(found)
     }
 }
@@ -302,9 +313,10 @@ impl TryFrom<GiveBackRequest> for v1::GiveBackRequest {
     type Error = Problem;
 
     fn try_from(request: GiveBackRequest) -> Result<Self, Problem> {
-        let mut back = v1::GiveBackRequest::default();
-        back.invoice_id = request.invoice_id;
-        back.request_id = request_id(&request.request_id)?;
+        let back = v1::GiveBackRequest {
+            invoice_id: request.invoice_id,
+            request_id: request_id(&request.request_id)?,
+        };
         Ok(back)
     }
 }

@@ -128,8 +128,10 @@ mod tests {
     #[test]
     fn only_a_count_of_many_invoices_is_reused() {
         let reuse_time = |invoices| {
-            let mut group = CollectionGroup::default();
-            group.count = invoices;
+            let group = CollectionGroup {
+                count: invoices,
+                ..Default::default()
+            };
             let count = Count {
                 ended: MonoTime(0),
                 groups: vec![group],

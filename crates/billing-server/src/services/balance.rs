@@ -58,8 +58,9 @@ impl BalanceService for Services {
         let ids = balance::invoice_ids(request.get_ref()).map_err(out_of_bounds)?;
         let read = archived::invoices(&self.backend, request.get_ref().stale_ok, &ids).await?;
         let to_wire = |view| balance::to_wire(view, read.applied_index);
-        let mut response = v1::GetBalancesResponse::default();
-        response.invoices = read.value.into_iter().map(to_wire).collect();
+        let response = v1::GetBalancesResponse {
+            invoices: read.value.into_iter().map(to_wire).collect(),
+        };
         Ok(Response::new(response))
     }
 
@@ -104,9 +105,10 @@ impl BalanceService for Services {
             ledger.objects_to_close(account.as_ref(), after, rows)
         })
         .await?;
-        let mut response = v1::ListObjectsToCloseResponse::default();
-        response.next_page_token = page::next(&read.value, rows, |object| &object.invoice);
-        response.objects = read.value.into_iter().map(Into::into).collect();
+        let response = v1::ListObjectsToCloseResponse {
+            next_page_token: page::next(&read.value, rows, |object| &object.invoice),
+            objects: read.value.into_iter().map(Into::into).collect(),
+        };
         Ok(Response::new(response))
     }
 
@@ -155,8 +157,10 @@ pub fn page_of_balances(read: Read<ScanPage<InvoiceView>>) -> v1::ListBalancesRe
         rows,
         mut more_after,
     } = read.value;
-    let mut response = v1::ListBalancesResponse::default();
-    response.applied_index = read.applied_index;
+    let mut response = v1::ListBalancesResponse {
+        applied_index: read.applied_index,
+        ..Default::default()
+    };
     let mut bytes = 0;
     for view in rows {
         let id = view.invoice.clone();
@@ -177,16 +181,18 @@ pub fn page_of_balances(read: Read<ScanPage<InvoiceView>>) -> v1::ListBalancesRe
 
 /// Leaves `replaced_by` to the node, which may know of a restore before its ledger does.
 fn ledger_response(ledger: &Ledger) -> v1::GetLedgerResponse {
-    let mut response = v1::GetLedgerResponse::default();
-    response.ledger_id = ledger
-        .ledger_id()
-        .map(ToString::to_string)
-        .unwrap_or_default();
-    response.ledger_name = ledger.ledger_name().unwrap_or_default();
-    response.release = ledger.release_in_use();
-    response.charges_allowed = ledger.charges_allowed();
-    response.live = ledger.is_live();
-    response.has_test_attempts = ledger.has_test_attempts();
+    let mut response = v1::GetLedgerResponse {
+        ledger_id: ledger
+            .ledger_id()
+            .map(ToString::to_string)
+            .unwrap_or_default(),
+        ledger_name: ledger.ledger_name().unwrap_or_default(),
+        release: ledger.release_in_use(),
+        charges_allowed: ledger.charges_allowed(),
+        live: ledger.is_live(),
+        has_test_attempts: ledger.has_test_attempts(),
+        ..Default::default()
+    };
     for source in ledger.sources() {
         let mut registered = v1::RegisteredSource::from(source);
         registered.lists_payments = ledger.lists_payments(&source.name);

@@ -47,10 +47,11 @@ async fn answer(
     request: v1::ChargeStreamRequest,
 ) -> Result<v1::ChargeStreamResponse, Status> {
     let result = call(&backend, &caller, request.request).await;
-    let mut response = v1::ChargeStreamResponse::default();
-    response.tag = request.tag;
-    response.result = Some(result.unwrap_or_else(|status| TaggedResult::Error(status.into())));
-    response.leader_address = backend.node.leader_elsewhere().unwrap_or_default();
+    let response = v1::ChargeStreamResponse {
+        tag: request.tag,
+        result: Some(result.unwrap_or_else(|status| TaggedResult::Error(status.into()))),
+        leader_address: backend.node.leader_elsewhere().unwrap_or_default(),
+    };
     Ok(response)
 }
 
@@ -68,7 +69,7 @@ async fn call(
             caller.permit("Finish")?;
             Ok(TaggedResult::Finish(backend.call_as(caller, finish).await?))
         }
-        Some(_) | None => Err(Status::unimplemented(
+        None => Err(Status::unimplemented(
             "a request of a kind that this node does not know",
         )),
     }

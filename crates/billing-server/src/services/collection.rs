@@ -34,16 +34,17 @@ impl CollectionService for Services {
         let copy = self
             .read_collection(request.get_ref().stale_ok, Ledger::clone)
             .await?;
-        let mut response = v1::GetCollectionReportResponse::default();
-        response.groups =
-            collection_report::groups(&copy.value, self.backend.node.wall_now()).await;
-        response.findings = copy
-            .value
-            .findings()
-            .iter()
-            .map(|open| v1::OpenFinding::new(open, copy.value.is_on_invoice(&open.finding)))
-            .collect();
-        response.applied_index = copy.applied_index;
+        let mut response = v1::GetCollectionReportResponse {
+            groups: collection_report::groups(&copy.value, self.backend.node.wall_now()).await,
+            findings: copy
+                .value
+                .findings()
+                .iter()
+                .map(|open| v1::OpenFinding::new(open, copy.value.is_on_invoice(&open.finding)))
+                .collect(),
+            applied_index: copy.applied_index,
+            ..Default::default()
+        };
         collection_report::add_own_charges(&mut response, &self.backend.node);
         Ok(Response::new(response))
     }
@@ -78,9 +79,10 @@ impl CollectionService for Services {
             Some(claim_in_ms.saturating_sub(lag_ms))
         };
         let claim_in_ms = self.read_collection(false, look).await?.value;
-        let mut response = v1::PeekWorkResponse::default();
-        response.should_claim = claim_in_ms == Some(0);
-        response.next_due_in_ms = claim_in_ms.unwrap_or(0);
+        let response = v1::PeekWorkResponse {
+            should_claim: claim_in_ms == Some(0),
+            next_due_in_ms: claim_in_ms.unwrap_or(0),
+        };
         Ok(Response::new(response))
     }
 }

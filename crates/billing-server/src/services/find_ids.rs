@@ -53,9 +53,10 @@ impl SearchService for Services {
             ids.sort_unstable();
             ids.dedup();
             for id in ids.iter().take(INVOICES_PER_NAME_MAX) {
-                let mut one = v1::find_invoice_ids_response::Found::default();
-                one.name_index = name_index;
-                one.invoice_id = id.to_string();
+                let one = v1::find_invoice_ids_response::Found {
+                    name_index,
+                    invoice_id: id.to_string(),
+                };
                 response.found.push(one);
             }
         }

@@ -32,8 +32,9 @@ impl HolderService for Services {
         &self,
         _request: Request<v1::ListWorkersRequest>,
     ) -> Result<Response<v1::ListWorkersResponse>, Status> {
-        let mut response = v1::ListWorkersResponse::default();
-        response.workers = self.workers.list(self.backend.node.now());
+        let response = v1::ListWorkersResponse {
+            workers: self.workers.list(self.backend.node.now()),
+        };
         Ok(Response::new(response))
     }
 
@@ -56,9 +57,10 @@ impl HolderService for Services {
         let now = self.backend.node.wall_now();
         let mut response = v1::GetLeaseAgesResponse::default();
         for (token, granted_at) in grants {
-            let mut age = v1::LeaseAge::default();
-            age.token = token.0;
-            age.age_ms = granted_at.ms_until(now);
+            let age = v1::LeaseAge {
+                token: token.0,
+                age_ms: granted_at.ms_until(now),
+            };
             response.ages.push(age);
         }
         Ok(Response::new(response))

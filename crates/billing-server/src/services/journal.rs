@@ -103,8 +103,10 @@ fn page_of_movements(read: Read<ScanPage<InvoiceMovements>>) -> v1::ListMovement
         rows,
         mut more_after,
     } = read.value;
-    let mut response = v1::ListMovementsResponse::default();
-    response.applied_index = read.applied_index;
+    let mut response = v1::ListMovementsResponse {
+        applied_index: read.applied_index,
+        ..Default::default()
+    };
     let mut bytes = 0;
     for found in rows {
         for movement in movements_to_wire(&found) {

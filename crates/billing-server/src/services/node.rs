@@ -16,17 +16,20 @@ impl NodeService for Services {
         _request: Request<v1::GetReplicationRequest>,
     ) -> Result<Response<v1::GetReplicationResponse>, Status> {
         let node = &self.backend.node;
-        let mut response = v1::GetReplicationResponse::default();
-        response.cluster = node.cluster_name().to_owned();
+        let mut response = v1::GetReplicationResponse {
+            cluster: node.cluster_name().to_owned(),
+            ..Default::default()
+        };
         if let Some(last) = node.last_log_id().await.map_err(call_failed)? {
             response.last_log_term = last.leader_id.term;
             response.last_log_leader_id = last.leader_id.node_id;
             response.last_log_index = last.index;
         }
         for (node_id, lag) in node.standby_lags() {
-            let mut standby = v1::StandbyLag::default();
-            standby.node_id = node_id;
-            standby.lag_ms = u64::try_from(lag.as_millis()).unwrap_or(u64::MAX);
+            let standby = v1::StandbyLag {
+                node_id,
+                lag_ms: u64::try_from(lag.as_millis()).unwrap_or(u64::MAX),
+            };
             response.standbys.push(standby);
         }
         Ok(Response::new(response))
@@ -40,11 +43,12 @@ impl NodeService for Services {
         let lists_tokens = Caller::new(request.extensions())
             .principal()
             .is_some_and(billing_rpc::may_read_token_hashes);
-        let mut response = v1::GetAccessResponse::default();
-        response.roles_checked = self.access.is_some();
-        response.tokens_digest = accepted.tokens.digest();
-        response.token_file = lists_tokens.then(|| accepted.tokens.to_string());
-        response.authorities = accepted.authorities;
+        let response = v1::GetAccessResponse {
+            roles_checked: self.access.is_some(),
+            tokens_digest: accepted.tokens.digest(),
+            token_file: lists_tokens.then(|| accepted.tokens.to_string()),
+            authorities: accepted.authorities,
+        };
         Ok(Response::new(response))
     }
 }

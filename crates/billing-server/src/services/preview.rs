@@ -60,8 +60,10 @@ pub async fn preview_change(
             .collect::<Vec<_>>()
     };
 
-    let mut response = v1::PreviewChangeResponse::default();
-    response.before = show(&copy, &stored);
+    let mut response = v1::PreviewChangeResponse {
+        before: show(&copy, &stored),
+        ..Default::default()
+    };
     let stamp = Stamp {
         base: copy.now(),
         wall: copy.wall(),

@@ -86,17 +86,20 @@ impl ReportService for Services {
                 show(&copy, sums)
             }
         };
-        let mut response = v1::GetReportResponse::default();
-        response.applied_index = read.applied_index;
+        let mut response = v1::GetReportResponse {
+            applied_index: read.applied_index,
+            ..Default::default()
+        };
         let today = Day::of(self.backend.node.wall_now());
         for (currency, declined) in currencies {
             let to_wire = |view| balance::to_wire(view, read.applied_index);
-            let mut report = v1::CurrencyReport::default();
-            report.currency = currency.to_string();
-            report.totals = Group::ALL.map(|group| total(&sums, currency, group)).into();
-            report.largest_declined = declined.into_iter().map(to_wire).collect();
-            report.collected_by_day = collected_by_day(&sums, currency, today, request.days);
-            report.open_by_age = open_by_age(&sums, currency, today);
+            let report = v1::CurrencyReport {
+                currency: currency.to_string(),
+                totals: Group::ALL.map(|group| total(&sums, currency, group)).into(),
+                largest_declined: declined.into_iter().map(to_wire).collect(),
+                collected_by_day: collected_by_day(&sums, currency, today, request.days),
+                open_by_age: open_by_age(&sums, currency, today),
+            };
             if has_any_sum(&report) {
                 response.currencies.push(report);
             }
@@ -144,13 +147,14 @@ impl ReportService for Services {
         customers.extend(archived.map_err(disk_failed)?);
         customers.sort_unstable();
         customers.dedup();
-        let mut response = v1::ListCustomersResponse::default();
-        response.more = customers.len() > max;
-        response.customer_ids = customers
-            .iter()
-            .take(max)
-            .map(ToString::to_string)
-            .collect();
+        let response = v1::ListCustomersResponse {
+            more: customers.len() > max,
+            customer_ids: customers
+                .iter()
+                .take(max)
+                .map(ToString::to_string)
+                .collect(),
+        };
         Ok(Response::new(response))
     }
 
@@ -210,11 +214,11 @@ fn collected_by_day(sums: &Sums, currency: Currency, today: Day, days: u32) -> V
             let sum = sums.moved_on(currency, day, test);
             sum.clamp(i64::MIN.into(), i64::MAX.into()) as i64
         };
-        let mut total = v1::DayTotal::default();
-        total.day = day.to_string();
-        total.amount_minor = moved(false);
-        total.test_amount_minor = moved(true);
-        total
+        v1::DayTotal {
+            day: day.to_string(),
+            amount_minor: moved(false),
+            test_amount_minor: moved(true),
+        }
     };
     (0..days)
         .rev()
@@ -225,10 +229,9 @@ fn collected_by_day(sums: &Sums, currency: Currency, today: Day, days: u32) -> V
 /// Returns the amounts due in each range of [`AGES`].
 fn open_by_age(sums: &Sums, currency: Currency, today: Day) -> Vec<v1::AgeTotal> {
     let newest_days = AGES.map(|min_days| min_days.map_or(Day::MAX, |days| today.minus(days)));
-    let mut totals = AGES.map(|min_days| {
-        let mut total = v1::AgeTotal::default();
-        total.min_days = min_days;
-        total
+    let mut totals = AGES.map(|min_days| v1::AgeTotal {
+        min_days,
+        ..Default::default()
     });
     for (day, due) in sums.due_by_day(currency) {
         let oldest_range = newest_days.iter().rposition(|newest| day <= *newest);

@@ -37,11 +37,9 @@ impl AnnouncedWorkers {
             .lock()
             .values()
             .filter(|(at, _)| now.since(*at) < KEPT_FOR)
-            .map(|(at, setup)| {
-                let mut worker = v1::AnnouncedWorker::default();
-                worker.setup = Some(setup.clone());
-                worker.age_ms = u64::try_from(now.since(*at).as_millis()).unwrap_or(u64::MAX);
-                worker
+            .map(|(at, setup)| v1::AnnouncedWorker {
+                setup: Some(setup.clone()),
+                age_ms: u64::try_from(now.since(*at).as_millis()).unwrap_or(u64::MAX),
             })
             .collect()
     }

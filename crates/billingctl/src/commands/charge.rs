@@ -261,10 +261,11 @@ async fn resolve(
         let now = context.now_for(&export.zone, &[Some(date)]);
         let date = typed_date(date, &now)
             .map_err(|mistake| refused(&mistake, &InvoiceFacts::default()))?;
-        let mut dated = ResolveOnAction::default();
-        dated.resolve = Some(request);
-        dated.at = Some(date.at);
-        dated.day = date.day;
+        let dated = ResolveOnAction {
+            resolve: Some(request),
+            at: Some(date.at),
+            day: date.day,
+        };
         Action::ResolveOn(dated)
     } else {
         Action::Resolve(request)

@@ -264,9 +264,11 @@ async fn test_payments(cluster: &Cluster, stale_ok: bool) -> TestPayments {
                 .map(|total| total.count)
                 .sum();
             found.count += count;
-            let mut request = v1::ListGroupRequest::default();
-            request.currency = currency.currency;
-            request.stale_ok = stale_ok;
+            let mut request = v1::ListGroupRequest {
+                currency: currency.currency,
+                stale_ok,
+                ..Default::default()
+            };
             request.set_group(group);
             request.page_size = NAMED_MAX as u32;
             let wanted = found.count.min(NAMED_MAX as u64) as usize;

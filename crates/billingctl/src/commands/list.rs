@@ -136,18 +136,20 @@ pub fn matching<'f>(
     let due = Period::new(filter.due_since, filter.due_before, now)?;
     let drops_rows =
         filter.status.len() > 1 || filter.unpaid || filter.declined.is_some() || due.is_bounded();
-    let mut request = v1::ListBalancesRequest::default();
-    request.unpaid = filter.unpaid;
-    request.list = Some(v1::ListInvoicesRequest {
-        status: match filter.status[..] {
-            [only] => only.into(),
-            _ => InvoiceStatus::Unspecified.into(),
-        },
-        customer_id: filter.customer.clone().unwrap_or_default(),
-        page_size: if drops_rows { PAGE_ROWS } else { rows_wanted },
-        page_token: String::new(),
-        stale_ok,
-    });
+    let request = v1::ListBalancesRequest {
+        unpaid: filter.unpaid,
+        list: Some(v1::ListInvoicesRequest {
+            status: match filter.status[..] {
+                [only] => only.into(),
+                _ => InvoiceStatus::Unspecified.into(),
+            },
+            customer_id: filter.customer.clone().unwrap_or_default(),
+            page_size: if drops_rows { PAGE_ROWS } else { rows_wanted },
+            page_token: String::new(),
+            stale_ok,
+        }),
+        ..Default::default()
+    };
     Ok(client
         .balances(request)
         .map_ok(InvoiceFacts::from)

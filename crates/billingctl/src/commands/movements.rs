@@ -23,10 +23,12 @@ pub async fn run(mut context: Context<'_, '_>, args: Movements) -> Result<Exit, 
     let limit = context.limit(&args.limit);
     let client = context.cluster.client().await?;
 
-    let mut request = v1::ListMovementsRequest::default();
-    request.period = days.period();
-    request.page_size = PAGE_ROWS;
-    request.stale_ok = args.read.stale;
+    let mut request = v1::ListMovementsRequest {
+        period: days.period(),
+        page_size: PAGE_ROWS,
+        stale_ok: args.read.stale,
+        ..Default::default()
+    };
     let mut totals = Totals::default();
     let mut left_out = LeftOut::default();
     let mut more = false;

@@ -105,9 +105,10 @@ mod tests {
     use crate::doctor::Level;
 
     fn answer(roles_checked: bool) -> GetAccessResponse {
-        let mut answer = GetAccessResponse::default();
-        answer.roles_checked = roles_checked;
-        answer
+        GetAccessResponse {
+            roles_checked,
+            ..Default::default()
+        }
     }
 
     #[test]

@@ -130,9 +130,11 @@ mod tests {
     #[test]
     fn only_an_object_that_has_waited_is_a_warning() {
         let check = |waited_ms| {
-            let mut object = ObjectToClose::default();
-            object.invoice_id = "inv-7".into();
-            object.provider_object = "pi_7".into();
+            let mut object = ObjectToClose {
+                invoice_id: "inv-7".into(),
+                provider_object: "pi_7".into(),
+                ..Default::default()
+            };
             let objects = ObjectsToClose {
                 count: 1,
                 waited_ms: vec![(object, waited_ms)],

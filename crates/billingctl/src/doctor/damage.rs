@@ -34,10 +34,12 @@ mod tests {
     #[test]
     fn only_damage_that_a_node_cannot_repair_fails() {
         let level = |found, repairing, obstacle: &str| {
-            let mut answer = GetDamageResponse::default();
-            answer.found = found;
-            answer.repairing = repairing;
-            answer.obstacle = obstacle.to_owned();
+            let mut answer = GetDamageResponse {
+                found,
+                repairing,
+                obstacle: obstacle.to_owned(),
+                ..Default::default()
+            };
             let answers = [(1, GetDamageResponse::default()), (2, answer)];
             damage_check(&answers).map(|check| check.level)
         };

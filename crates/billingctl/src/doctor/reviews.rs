@@ -228,9 +228,11 @@ mod tests {
 
     #[test]
     fn a_question_about_a_row_or_a_payer_is_no_alarm_and_hides_none() {
-        let mut of_other = v1::Entry::default();
-        of_other.struck = true;
-        of_other.doubtful = true;
+        let mut of_other = v1::Entry {
+            struck: true,
+            doubtful: true,
+            ..Default::default()
+        };
         of_other.set_void_reason(v1::VoidReason::OtherCustomer);
         "cus_ben".clone_into(&mut of_other.provider_customer_id);
         for (kind, entry) in [
@@ -247,9 +249,11 @@ mod tests {
     #[test]
     fn a_question_about_the_debt_is_an_alarm_only_for_our_own_payment() {
         for (own, level) in [(false, Level::Ok), (true, Level::Fail)] {
-            let mut entry = v1::Entry::default();
-            entry.doubtful = true;
-            entry.own = own;
+            let mut entry = v1::Entry {
+                doubtful: true,
+                own,
+                ..Default::default()
+            };
             assert_eq!(alarm_level(NextStepKind::StateDebt, 9_000, entry), level);
         }
     }

@@ -146,9 +146,11 @@ impl NewMethodWatch {
             return Ok(());
         }
         let mut found: BTreeMap<String, Vec<(Declined, Payer)>> = BTreeMap::new();
-        let mut request = v1::ListCollectionRequest::default();
-        request.awaits_new_method = true;
-        request.page_size = PAGE_SIZE;
+        let mut request = v1::ListCollectionRequest {
+            awaits_new_method: true,
+            page_size: PAGE_SIZE,
+            ..Default::default()
+        };
         loop {
             let page = client.list_collection(request.clone()).await?;
             let own = page.invoices.into_iter().filter(|state| self.is_own(state));

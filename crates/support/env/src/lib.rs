@@ -27,9 +27,8 @@ pub use random::{RandomSource, RealRandom};
 pub use reload::{Readings, Stable};
 pub use wait::{doubled, within};
 
-/// The version of the programs and packages. The crates' own version stays at 0.1.x, so that users'
-/// dependencies keep resolving. The Makefile reads this line.
-pub const VERSION: &str = "0.8.0";
+/// The version of the programs, the crates and the packages.
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The `tracing` target of the spans that a process exports as traces.
 pub const SPANS: &str = "spans";

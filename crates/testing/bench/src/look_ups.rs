@@ -36,8 +36,10 @@ pub async fn measure(client: &Client, paid: u64) -> Result<Vec<LookUp>> {
         Ok(())
     };
     let with_payment = async |number| {
-        let mut request = v1::ListBalancesRequest::default();
-        request.reference = charges::reference(&invoices::id(number));
+        let request = v1::ListBalancesRequest {
+            reference: charges::reference(&invoices::id(number)),
+            ..Default::default()
+        };
         let page = client.list_balances(request).await?;
         let whole = page.invoices.len() == 1 && page.next_page_token.is_empty();
         ensure!(whole, "{page:?}");

@@ -369,10 +369,12 @@ async fn add_troubled_payments(cluster: &Cluster) -> Result<()> {
     cluster.submit([invoice("repeated", "rolf", 8_000)]).await?;
     let charged = AttemptOutcome::charged("pi_repeated")?;
     attempt(&worker, "repeated", HOUR_MS, &[charged]).await?;
-    let mut repeat = v1::ReportRepeatRequest::default();
-    repeat.invoice_id = "repeated".into();
-    repeat.payment_id = "pi_repeated".into();
-    repeat.metadata_keys = vec!["<i>part</i>".into()];
+    let repeat = v1::ReportRepeatRequest {
+        invoice_id: "repeated".into(),
+        payment_id: "pi_repeated".into(),
+        metadata_keys: vec!["<i>part</i>".into()],
+        ..Default::default()
+    };
     client.report_repeat(repeat).await?;
 
     cluster.submit([invoice("running", "rita", 8_000)]).await?;

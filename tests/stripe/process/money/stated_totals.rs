@@ -205,9 +205,10 @@ async fn the_web_ui_shows_the_payments_of_a_row_as_text() -> Result<()> {
     let test = TestBed::with_http(1, &[]).await?;
     let cluster = &test.cluster;
     add_row_paid_twice(&cluster.client, "7").await?;
-    let mut line = v1::PaymentLine::default();
-    line.reference = "<b>transfer 4711".to_owned();
-    line.amount_minor = Some(7_999);
+    let line = v1::PaymentLine {
+        reference: "<b>transfer 4711".to_owned(),
+        amount_minor: Some(7_999),
+    };
     let mut row = reading(&cluster.client, "7", 8_000, 8_000).await?;
     row.payment_lines = vec![line];
     cluster.client.report_rows("shop", vec![row]).await?;

@@ -9,7 +9,7 @@ resources:
 images:
   - name: billingd
     newName: billingd # Your registry's name for the image.
-    newTag: 0.8.0
+    newTag: 0.9.0
 configMapGenerator:
   - name: billing-worker
     literals:

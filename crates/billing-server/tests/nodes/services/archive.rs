@@ -280,8 +280,10 @@ async fn the_newest_come_first_and_once_wherever_they_are() -> Result<()> {
     cluster.charges(1).strike_payment(again).await?;
     assert!(cluster.archived(1).await? >= 2);
     let list = async |change: fn(&mut v1::ListBalancesRequest)| {
-        let mut request = v1::ListBalancesRequest::default();
-        request.newest_first = Some(v1::NewestFirst::default());
+        let mut request = v1::ListBalancesRequest {
+            newest_first: Some(v1::NewestFirst::default()),
+            ..Default::default()
+        };
         request.list.get_or_insert_default().page_size = 2;
         change(&mut request);
         let mut ids = Vec::new();

@@ -22,8 +22,10 @@ impl Cluster {
     }
 
     pub async fn shown(&self, at: u64, ids: &[&str]) -> Result<Vec<v1::InvoiceBalance>, Status> {
-        let mut request = v1::GetBalancesRequest::default();
-        request.invoice_ids = ids.iter().map(ToString::to_string).collect();
+        let request = v1::GetBalancesRequest {
+            invoice_ids: ids.iter().map(ToString::to_string).collect(),
+            ..Default::default()
+        };
         let response = self.balances(at).get_balances(request).await?;
         Ok(response.into_inner().invoices)
     }
@@ -34,15 +36,17 @@ impl Cluster {
 
     /// The first claim of a new session.
     async fn first_claim(&self, source: &str) -> Result<v1::ClaimWorkRequest> {
-        let mut request = v1::ClaimWorkRequest::default();
-        request.claim = Some(v1::ClaimInvoicesRequest {
-            session_id: self.new_session("ana").await?,
-            seq: 1,
-            done_below: 0,
-            max: 10,
-        });
-        request.account = Some(account());
-        request.source = source.into();
+        let request = v1::ClaimWorkRequest {
+            claim: Some(v1::ClaimInvoicesRequest {
+                session_id: self.new_session("ana").await?,
+                seq: 1,
+                done_below: 0,
+                max: 10,
+            }),
+            account: Some(account()),
+            source: source.into(),
+            ..Default::default()
+        };
         Ok(request)
     }
 }
@@ -58,18 +62,18 @@ pub fn entry(invoice: &str, id: &str, kind: EntryKind, amount_minor: i64) -> Rec
 }
 
 fn payment(invoice: &str, token: u64, amount_minor: i64) -> v1::BeginPaymentRequest {
-    let mut request = v1::BeginPaymentRequest::default();
-    request.begin = Some(v1::BeginChargeRequest {
-        invoice_id: invoice.into(),
-        token,
-        terms: Some(v1::ChargeTerms {
-            provider: "stripe".into(),
-            account: "acct_1".into(),
-            ..(&Terms::manual()).into()
+    v1::BeginPaymentRequest {
+        begin: Some(v1::BeginChargeRequest {
+            invoice_id: invoice.into(),
+            token,
+            terms: Some(v1::ChargeTerms {
+                provider: "stripe".into(),
+                account: "acct_1".into(),
+                ..(&Terms::manual()).into()
+            }),
         }),
-    });
-    request.amount_minor = amount_minor;
-    request
+        amount_minor,
+    }
 }
 
 fn ids(shown: &[v1::InvoiceBalance]) -> Vec<&str> {
@@ -200,8 +204,10 @@ async fn archived_invoices_have_balances_and_take_entries() -> Result<()> {
         .map(|shown_invoice| shown_invoice.balance.clone().unwrap_or_default());
     assert!(balances.all(|balance| balance.paid_minor == 8_000 && balance.entries[0].at.is_some()));
 
-    let mut list = v1::ListBalancesRequest::default();
-    list.reference = "pi_inv-2".into();
+    let list = v1::ListBalancesRequest {
+        reference: "pi_inv-2".into(),
+        ..Default::default()
+    };
     let page = cluster.balances(1).list_balances(list).await?.into_inner();
     assert_eq!(ids(&page.invoices), ["inv-2"]);
 
@@ -226,8 +232,10 @@ async fn archived_invoices_have_balances_and_take_entries() -> Result<()> {
 async fn rows_go_only_to_a_worker_with_their_table() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let mut balances = cluster.balances(1);
-    let mut report = v1::ReportRowsRequest::default();
-    report.source = "shop".into();
+    let mut report = v1::ReportRowsRequest {
+        source: "shop".into(),
+        ..Default::default()
+    };
     let rows = [
         ("inv-1", 8_000),
         ("inv-2", -1),
@@ -287,10 +295,11 @@ async fn the_objects_of_closed_invoices_are_listed_until_they_are_cancelled() ->
     assert_matches!(cluster.note("inv-1").await?, note if note.starts_with(warning));
 
     let mut list = async |account, page_token: &str| {
-        let mut request = v1::ListObjectsToCloseRequest::default();
-        request.account = account;
-        request.page_size = 2;
-        request.page_token = page_token.into();
+        let request = v1::ListObjectsToCloseRequest {
+            account,
+            page_size: 2,
+            page_token: page_token.into(),
+        };
         anyhow::Ok(balances.list_objects_to_close(request).await?.into_inner())
     };
     let test_mode = v1::ProviderAccount::new("stripe", "acct_1", false);
@@ -352,9 +361,10 @@ async fn a_value_out_of_bounds_is_refused_with_the_name_of_its_field() -> Result
         async |request| balances.record_entry(request).await,
     )
     .await;
-    let mut report = v1::ReportRowsRequest::default();
-    report.source = "shop".into();
-    report.rows = vec![v1::Row::default()];
+    let report = v1::ReportRowsRequest {
+        source: "shop".into(),
+        rows: vec![v1::Row::default()],
+    };
     check_bounds(
         &report,
         &[
@@ -407,11 +417,14 @@ async fn a_preview_changes_nothing_and_shows_what_the_call_then_does() -> Result
     let cluster = Cluster::tuned(1, |config| config.settled_kept = 0).await?;
     submit(&cluster, vec![invoice("a", 8_000)]).await?;
     let preview = async |entry: RecordEntryRequest| {
-        let mut read = v1::GetBalancesRequest::default();
-        read.invoice_ids = vec!["a".into()];
-        let mut request = v1::PreviewChangeRequest::default();
-        request.read = Some(read);
-        request.change = Some(Change::RecordEntry(entry));
+        let read = v1::GetBalancesRequest {
+            invoice_ids: vec!["a".into()],
+            ..Default::default()
+        };
+        let request = v1::PreviewChangeRequest {
+            read: Some(read),
+            change: Some(Change::RecordEntry(entry)),
+        };
         let mut debts = DebtServiceClient::new(cluster.channel(1));
         debts.preview_change(request).await
     };

@@ -94,12 +94,16 @@ async fn answers(cluster: &Cluster, at: u64) -> Result<String, Status> {
         lists.push(rows.map(|row| row.invoice).collect::<Vec<_>>());
     }
     let mut reports = cluster.reports(at);
-    let mut request = v1::GetReportRequest::default();
-    request.stale_ok = true;
+    let request = v1::GetReportRequest {
+        stale_ok: true,
+        ..Default::default()
+    };
     let report = reports.get_report(request).await?;
-    let mut request = v1::ListCustomersRequest::default();
-    request.prefix = "cus".into();
-    request.stale_ok = true;
+    let request = v1::ListCustomersRequest {
+        prefix: "cus".into(),
+        stale_ok: true,
+        ..Default::default()
+    };
     let customers = reports.list_customers(request).await?.into_inner();
     let request = v1::GetInvoiceHistoryRequest {
         stale_ok: true,
@@ -457,10 +461,12 @@ async fn early_news_stays_hidden_in_the_archive_until_its_first_begin() -> Resul
     let report = charged(&granted.key, granted.token, PAYMENT);
     cluster.finish_own(1, report).await?;
     for id in ["b", "c", "d"] {
-        let mut news = v1::ReportPaymentRequest::default();
-        news.invoice_id = id.to_owned();
-        news.payment_id = format!("dd_{id}");
-        news.status = Some(NewsStatus::Pending(Default::default()));
+        let news = v1::ReportPaymentRequest {
+            invoice_id: id.to_owned(),
+            payment_id: format!("dd_{id}"),
+            status: Some(NewsStatus::Pending(Default::default())),
+            ..Default::default()
+        };
         let mut payments = OwnPaymentServiceClient::new(cluster.channel(1));
         payments.report_payment(news).await?;
     }

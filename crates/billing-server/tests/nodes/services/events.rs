@@ -25,9 +25,11 @@ async fn read(
     after: &str,
     wait_ms: u64,
 ) -> Result<v1::ReadEventsResponse, Status> {
-    let mut request = v1::ReadEventsRequest::default();
-    request.after = after.to_owned();
-    request.wait_ms = wait_ms;
+    let request = v1::ReadEventsRequest {
+        after: after.to_owned(),
+        wait_ms,
+        ..Default::default()
+    };
     let mut events = EventServiceClient::new(cluster.channel(at));
     Ok(events.read_events(request).await?.into_inner())
 }

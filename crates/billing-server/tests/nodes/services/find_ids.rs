@@ -15,8 +15,10 @@ use super::report::{restart, take_snapshot};
 use crate::harness::Cluster;
 
 async fn find(client: &Client, names: &[String]) -> Result<v1::FindInvoiceIdsResponse> {
-    let mut request = v1::FindInvoiceIdsRequest::default();
-    request.names = names.to_vec();
+    let request = v1::FindInvoiceIdsRequest {
+        names: names.to_vec(),
+        ..Default::default()
+    };
     client
         .find_invoice_ids(request)
         .await?

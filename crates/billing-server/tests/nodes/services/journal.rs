@@ -69,11 +69,14 @@ async fn the_undo_of_an_archived_invoice_is_previewed_and_safe_to_repeat() -> Re
     assert_eq!((paid, cluster.archived(1).await?), (InvoiceStatus::Paid, 1));
     let undo = cluster.undo_of_newest("a").await?;
 
-    let mut read = v1::GetBalancesRequest::default();
-    read.invoice_ids = vec!["a".into()];
-    let mut request = v1::PreviewChangeRequest::default();
-    request.read = Some(read);
-    request.change = Some(Change::Act(undo.clone()));
+    let read = v1::GetBalancesRequest {
+        invoice_ids: vec!["a".into()],
+        ..Default::default()
+    };
+    let request = v1::PreviewChangeRequest {
+        read: Some(read),
+        change: Some(Change::Act(undo.clone())),
+    };
     let mut debts = DebtServiceClient::new(cluster.channel(1));
     let preview = debts.preview_change(request).await?.into_inner();
     let after = preview.after.first().context("an invoice")?;

@@ -154,10 +154,12 @@ async fn a_full_node_refuses_new_invoices_of_an_application_on_every_route() -> 
         assert_is_full(cluster.own_charges(1).begin(request).await);
     }
 
-    let mut tagged = v1::ChargeStreamRequest::default();
-    tagged.request = Some(charge_stream_request::Request::Begin(begin(
-        "new", "ana", 203,
-    )));
+    let tagged = v1::ChargeStreamRequest {
+        request: Some(charge_stream_request::Request::Begin(begin(
+            "new", "ana", 203,
+        ))),
+        ..Default::default()
+    };
     let mut streams = OwnChargeStreamServiceClient::new(cluster.channel(1));
     let mut responses = streams.charge_stream(stream::iter([tagged])).await?;
     let response = responses.get_mut().message().await?.context("a response")?;
@@ -167,11 +169,15 @@ async fn a_full_node_refuses_new_invoices_of_an_application_on_every_route() -> 
     assert_is_full::<()>(Err(error.into()));
 
     let mut invoices = OwnInvoiceServiceClient::new(cluster.channel(1));
-    let mut cancel = v1::CancelOwnInvoiceRequest::default();
-    cancel.invoice_id = "new".into();
+    let cancel = v1::CancelOwnInvoiceRequest {
+        invoice_id: "new".into(),
+        ..Default::default()
+    };
     assert_is_full(invoices.cancel_own_invoice(cancel).await);
-    let mut note = v1::RecordOwnCreditNoteRequest::default();
-    note.invoice_id = "new".into();
+    let mut note = v1::RecordOwnCreditNoteRequest {
+        invoice_id: "new".into(),
+        ..Default::default()
+    };
     note.id = "note-1".into();
     note.amount_minor = 100;
     note.currency = "EUR".into();

@@ -19,21 +19,23 @@ fn days_ago(now: WallTime, days: u64) -> WallTime {
 /// The days in UTC from `first` to `last` days ago.
 fn period(now: WallTime, first: u64, last: u64) -> v1::Period {
     let midnight = WallTime(now.0 - now.0 % DAY_MS);
-    let mut period = v1::Period::default();
-    period.first_day = Day::of(days_ago(now, first)).to_string();
-    period.last_day = Day::of(days_ago(now, last)).to_string();
-    period.since = Some(timestamp(days_ago(midnight, first)));
-    period.until = Some(timestamp(days_ago(midnight, last).plus(DAY_MS)));
-    period
+    v1::Period {
+        first_day: Day::of(days_ago(now, first)).to_string(),
+        last_day: Day::of(days_ago(now, last)).to_string(),
+        since: Some(timestamp(days_ago(midnight, first))),
+        until: Some(timestamp(days_ago(midnight, last).plus(DAY_MS))),
+    }
 }
 
 /// Returns each movement as `INVOICE ENTRY AMOUNT`, from pages of two invoices.
 async fn listed(cluster: &Cluster, period: Option<v1::Period>) -> Result<Vec<String>> {
     let pages = pages(async |token| {
-        let mut request = v1::ListMovementsRequest::default();
-        request.period = period.clone();
-        request.page_size = 2;
-        request.page_token = token;
+        let request = v1::ListMovementsRequest {
+            period: period.clone(),
+            page_size: 2,
+            page_token: token,
+            ..Default::default()
+        };
         let mut journals = JournalServiceClient::new(cluster.channel(1));
         let page = journals.list_movements(request).await?.into_inner();
         Ok((page.movements, page.next_page_token))
@@ -120,8 +122,10 @@ async fn check_lists(cluster: &Cluster, now: WallTime) -> Result<()> {
 }
 
 async fn check_sums(cluster: &Cluster, now: WallTime) -> Result<()> {
-    let mut request = v1::GetReportRequest::default();
-    request.days = 90;
+    let request = v1::GetReportRequest {
+        days: 90,
+        ..Default::default()
+    };
     let report = cluster.reports(1).get_report(request).await?.into_inner();
     let euros = &report.currencies[0];
     assert_eq!(euros.collected_by_day.len(), 90);
@@ -214,13 +218,17 @@ async fn a_period_that_is_incomplete_or_empty_is_refused() -> Result<()> {
         (misspelled, "last_day"),
         (period(now, 0, 1), "period"),
     ] {
-        let mut request = v1::ListMovementsRequest::default();
-        request.period = Some(period);
+        let request = v1::ListMovementsRequest {
+            period: Some(period),
+            ..Default::default()
+        };
         let mut journals = JournalServiceClient::new(cluster.channel(1));
         out_of_bounds(journals.list_movements(request).await, field);
     }
-    let mut request = v1::GetReportRequest::default();
-    request.days = 367;
+    let request = v1::GetReportRequest {
+        days: 367,
+        ..Default::default()
+    };
     out_of_bounds(cluster.reports(1).get_report(request).await, "days");
     cluster.stop_all().await
 }

@@ -45,15 +45,16 @@ impl Cluster {
 
 /// A first request. `id` stands for its random id.
 pub(super) fn begin(invoice: &str, holder: &str, id: u8) -> v1::BeginRequest {
-    let mut request = v1::BeginRequest::default();
-    request.invoice_id = invoice.into();
-    request.total_minor = 4_900;
-    request.currency = "EUR".into();
-    request.customer_id = "cus_42".into();
-    request.holder = holder.into();
-    request.request_id = vec![id; 16];
-    request.ttl_ms = 300_000;
-    request
+    v1::BeginRequest {
+        invoice_id: invoice.into(),
+        total_minor: 4_900,
+        currency: "EUR".into(),
+        customer_id: "cus_42".into(),
+        holder: holder.into(),
+        request_id: vec![id; 16],
+        ttl_ms: 300_000,
+        ..Default::default()
+    }
 }
 
 fn repeat(mut request: v1::BeginRequest) -> v1::BeginRequest {
@@ -62,13 +63,16 @@ fn repeat(mut request: v1::BeginRequest) -> v1::BeginRequest {
 }
 
 pub(super) fn charged(key: &str, token: u64, payment_id: &str) -> v1::FinishRequest {
-    let mut charged = Charged::default();
-    charged.payment_id = payment_id.into();
-    let mut request = v1::FinishRequest::default();
-    request.key = key.into();
-    request.token = token;
-    request.outcome = Some(Outcome::Charged(charged));
-    request
+    let charged = Charged {
+        payment_id: payment_id.into(),
+        ..Default::default()
+    };
+    v1::FinishRequest {
+        key: key.into(),
+        token,
+        outcome: Some(Outcome::Charged(charged)),
+        ..Default::default()
+    }
 }
 
 pub(super) fn permission(answer: Answer) -> Result<v1::Permission> {
@@ -213,12 +217,9 @@ async fn a_stream_answers_each_request_like_its_call_and_outlasts_a_failed_one()
         Some(Begin(begin("inv-3", "ana", 4))),
         Some(Finish(charged(&granted.key, granted.token, "pay_1"))),
     ];
-    let tagged = (0..).zip(requests).map(|(tag, request)| {
-        let mut tagged = v1::ChargeStreamRequest::default();
-        tagged.tag = tag;
-        tagged.request = request;
-        tagged
-    });
+    let tagged = (0..)
+        .zip(requests)
+        .map(|(tag, request)| v1::ChargeStreamRequest { tag, request });
     let mut client = OwnChargeStreamServiceClient::new(cluster.channel(1));
     let responses = client.charge_stream(stream::iter(tagged)).await?;
     let mut responses: Vec<_> = responses.into_inner().try_collect().await?;

@@ -297,8 +297,10 @@ async fn news_needs_both_roles_and_a_persons_word_needs_an_operator() -> Result<
         assert_matches!(answer, Err(failure) if is_denied(failure));
     };
 
-    let mut export = v1::ResolveByExportRequest::default();
-    export.from_unix_ms = i64::try_from(cluster.client_env().clock.wall_ms())? - 60_000;
+    let mut export = v1::ResolveByExportRequest {
+        from_unix_ms: i64::try_from(cluster.client_env().clock.wall_ms())? - 60_000,
+        ..Default::default()
+    };
     (export.key, _) = lose_answer(&shop, "exported").await?;
     let (_, reference) = lose_answer(&shop, "inv-7").await?;
     let news = PaymentNews::pending("inv-7", "pay_1", None).reference(&reference);

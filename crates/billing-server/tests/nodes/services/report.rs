@@ -34,8 +34,10 @@ fn ids<'a>(shown: impl IntoIterator<Item = &'a v1::InvoiceBalance>) -> Vec<Strin
 }
 
 async fn report(cluster: &Cluster, at: u64, max: u32) -> Result<v1::GetReportResponse, Status> {
-    let mut request = v1::GetReportRequest::default();
-    request.declined_max = max;
+    let request = v1::GetReportRequest {
+        declined_max: max,
+        ..Default::default()
+    };
     let mut reports = cluster.reports(at);
     Ok(reports.get_report(request).await?.into_inner())
 }
@@ -46,9 +48,11 @@ async fn customers(
     prefix: &str,
     max: u32,
 ) -> Result<(Vec<String>, bool), Status> {
-    let mut request = v1::ListCustomersRequest::default();
-    request.prefix = prefix.into();
-    request.max = max;
+    let request = v1::ListCustomersRequest {
+        prefix: prefix.into(),
+        max,
+        ..Default::default()
+    };
     let mut reports = cluster.reports(at);
     let found = reports.list_customers(request).await?.into_inner();
     Ok((found.customer_ids, found.more))
@@ -73,14 +77,16 @@ async fn list(
     reference: &str,
 ) -> Result<Vec<v1::InvoiceBalance>> {
     paged(async |page_size, page_token| {
-        let mut request = v1::ListBalancesRequest::default();
-        request.reference = reference.into();
-        request.list = Some(v1::ListInvoicesRequest {
-            customer_id: customer.into(),
-            page_size,
-            page_token,
+        let request = v1::ListBalancesRequest {
+            reference: reference.into(),
+            list: Some(v1::ListInvoicesRequest {
+                customer_id: customer.into(),
+                page_size,
+                page_token,
+                ..Default::default()
+            }),
             ..Default::default()
-        });
+        };
         let mut balances = cluster.balances(at);
         Ok(balances.list_balances(request).await?.into_inner())
     })

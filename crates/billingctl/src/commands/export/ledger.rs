@@ -462,9 +462,10 @@ fn payments_within(state: &InvoiceFacts, period: Period) -> Vec<&str> {
 }
 
 fn list_of(status: InvoiceStatus) -> v1::ListBalancesRequest {
-    let mut request = v1::ListBalancesRequest::default();
-    request.list = Some(list_request(status, false));
-    request
+    v1::ListBalancesRequest {
+        list: Some(list_request(status, false)),
+        ..Default::default()
+    }
 }
 
 /// Whether the id has no debt yet, and nothing says that a worker will charge it.

@@ -407,12 +407,13 @@ impl Plan {
                 );
                 continue;
             }
-            let mut request = ResolveByExportRequest::default();
-            request.key = item.key.clone();
-            request.from_unix_ms = period.since.as_millisecond();
-            request.to_unix_ms = period.before.as_millisecond();
-            request.holders_stopped = ending.vanished.is_some();
-            request.evidence = evidence.to_owned();
+            let request = ResolveByExportRequest {
+                key: item.key.clone(),
+                from_unix_ms: period.since.as_millisecond(),
+                to_unix_ms: period.before.as_millisecond(),
+                holders_stopped: ending.vanished.is_some(),
+                evidence: evidence.to_owned(),
+            };
             requests.push((ending.item, request));
         }
         let items = &RefCell::new(&mut self.report.items);

@@ -489,15 +489,19 @@ impl<'a> Planner<'a> {
 
     /// Names the line's currency too, because the ledger may not know that of the invoice yet.
     fn success_news(&self, line: &ExportLine, amount: Option<u64>) -> PaymentNews {
-        let mut succeeded = Succeeded::default();
-        succeeded.amount_minor = amount.map(u64::cast_signed);
+        let mut succeeded = Succeeded {
+            amount_minor: amount.map(u64::cast_signed),
+            ..Default::default()
+        };
         if let Ok(Some(money)) = money(line, self.target.state) {
             succeeded.currency = money.currency.to_string();
         }
-        let mut request = v1::ReportPaymentRequest::default();
-        request.invoice_id = self.invoice().to_owned();
-        request.payment_id = self.id.to_owned();
-        request.status = Some(report_payment_request::Status::Succeeded(succeeded));
+        let request = v1::ReportPaymentRequest {
+            invoice_id: self.invoice().to_owned(),
+            payment_id: self.id.to_owned(),
+            status: Some(report_payment_request::Status::Succeeded(succeeded)),
+            ..Default::default()
+        };
         request.into()
     }
 

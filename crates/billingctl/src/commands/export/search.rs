@@ -19,8 +19,10 @@ pub async fn invoices_of<'a>(
 ) -> Result<Option<Vec<(&'a str, String)>>, Problem> {
     let mut all = Vec::new();
     for names in names.chunks(PAGE_MAX) {
-        let mut request = FindInvoiceIdsRequest::default();
-        request.names = names.iter().map(|name| (*name).to_owned()).collect();
+        let request = FindInvoiceIdsRequest {
+            names: names.iter().map(|name| (*name).to_owned()).collect(),
+            ..Default::default()
+        };
         let mut unindexed_before = 0;
         let found = loop {
             let Some(response) = client.find_invoice_ids(request.clone()).await? else {

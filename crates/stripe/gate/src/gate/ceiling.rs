@@ -193,10 +193,12 @@ mod tests {
                 panic!("{part} has not three words");
             };
             let amount: i64 = amount.parse().expect("a number");
-            let mut entry = v1::Entry::default();
-            entry.entry_id = id.to_owned();
-            entry.amount_minor = amount;
-            entry.currency = "EUR".to_owned();
+            let mut entry = v1::Entry {
+                entry_id: id.to_owned(),
+                amount_minor: amount,
+                currency: "EUR".to_owned(),
+                ..Default::default()
+            };
             let kind = match word {
                 "payment" | "struck" | "stranger" => EntryKind::Payment,
                 "transfer" => EntryKind::Transfer,

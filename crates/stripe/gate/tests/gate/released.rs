@@ -95,9 +95,11 @@ async fn an_object_that_excludes_the_customers_wallet_is_replaced() {
 /// A gate of 0.3 meets `level3` in the same way.
 #[tokio::test]
 async fn an_order_with_an_unknown_parameter_is_left_to_a_gate_that_knows_it() {
-    let mut order = v1::Order::default();
-    order.payment_method = VISA.into();
-    order.details = "level4[a]=1".into();
+    let order = v1::Order {
+        payment_method: VISA.into(),
+        details: "level4[a]=1".into(),
+        ..Default::default()
+    };
     for (other_gate_dies_at, outcome, charges) in [
         (None, "postponed", 0),
         (Some("before_send"), "nothing found: IN_DOUBT", 0),

@@ -251,11 +251,13 @@ impl RunningCall {
         invoice: &InvoiceFacts,
     ) -> Result<ChargeEvent, ApiError> {
         let method = state.progress().method.as_ref();
-        let mut request = v1::RequestChargeRequest::default();
-        request.invoice = Some(debt.to_invoice());
-        request.account = Some(self.gate().provider_account());
-        request.payment_method = method.map(MethodId::to_string).unwrap_or_default();
-        request.is_default = call.follows_default();
+        let mut request = v1::RequestChargeRequest {
+            invoice: Some(debt.to_invoice()),
+            account: Some(self.gate().provider_account()),
+            payment_method: method.map(MethodId::to_string).unwrap_or_default(),
+            is_default: call.follows_default(),
+            ..Default::default()
+        };
         if call.exact_amount {
             request.only_amount_minor = call.debt.amount.get().cast_signed();
         }
@@ -293,10 +295,12 @@ impl RunningCall {
             number: AttemptNumber::new(invoice.attempts.into())?,
             invoice: id.clone(),
         };
-        let mut object = v1::ObjectToClose::default();
-        object.provider_object = invoice.object_id().to_owned();
-        object.idempotency_key = key.to_string();
-        object.account = invoice.last_account.as_ref().map(v1::ProviderAccount::from);
+        let object = v1::ObjectToClose {
+            provider_object: invoice.object_id().to_owned(),
+            idempotency_key: key.to_string(),
+            account: invoice.last_account.as_ref().map(v1::ProviderAccount::from),
+            ..Default::default()
+        };
         let closed = self.gate().close_object(self.client(), &object).await;
         tracing::debug!(invoice = %id, ?closed, "tried to cancel the replaced payment");
         Ok(())

@@ -222,10 +222,12 @@ impl RunningCall {
         if self.check_may_correct().await?.release < release::DEBTS && even_if_unknown {
             return Err(needs_upgrade());
         }
-        let mut cancel = v1::CancelDebtRequest::default();
-        cancel.invoice_id = id.to_string();
-        cancel.reason = CANCELLED_BY_API.to_owned();
-        cancel.even_if_unknown = even_if_unknown;
+        let cancel = v1::CancelDebtRequest {
+            invoice_id: id.to_string(),
+            reason: CANCELLED_BY_API.to_owned(),
+            even_if_unknown,
+            ..Default::default()
+        };
         let refusal = self
             .client()
             .cancel_debt(cancel)

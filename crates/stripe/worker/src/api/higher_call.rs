@@ -26,11 +26,12 @@ impl RunningCall {
             return Ok(());
         };
         let call = format!("{HIGHER_AMOUNT_KEY} {}", asked.amount.get());
-        let mut report = v1::ReportRepeatRequest::default();
-        report.invoice_id = asked.invoice.to_string();
-        report.payment_id = payment.to_owned();
-        report.digest = ChargeDetails::default().metadata_digest(&call);
-        report.metadata_keys = vec![HIGHER_AMOUNT_KEY.to_owned()];
+        let report = v1::ReportRepeatRequest {
+            invoice_id: asked.invoice.to_string(),
+            payment_id: payment.to_owned(),
+            digest: ChargeDetails::default().metadata_digest(&call),
+            metadata_keys: vec![HIGHER_AMOUNT_KEY.to_owned()],
+        };
         self.client().report_repeat(report).await?;
         Ok(())
     }

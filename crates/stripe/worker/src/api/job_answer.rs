@@ -57,18 +57,19 @@ impl RunningCall {
             );
             return Ok(intent);
         }
-        let mut report = v1::ReportRepeatRequest::default();
-        report.invoice_id = invoice.invoice_id().to_owned();
-        report.digest = match call.details.description().filter(|_| !is_ours) {
-            Some(description) => call.details.metadata_digest(&format!("{id} {description}")),
-            None => call.details.metadata_digest(&id),
+        let report = v1::ReportRepeatRequest {
+            invoice_id: invoice.invoice_id().to_owned(),
+            digest: match call.details.description().filter(|_| !is_ours) {
+                Some(description) => call.details.metadata_digest(&format!("{id} {description}")),
+                None => call.details.metadata_digest(&id),
+            },
+            payment_id: id,
+            metadata_keys: keys
+                .iter()
+                .take(REPEAT_KEYS_MAX)
+                .map(|key| printable(key))
+                .collect(),
         };
-        report.payment_id = id;
-        report.metadata_keys = keys
-            .iter()
-            .take(REPEAT_KEYS_MAX)
-            .map(|key| printable(key))
-            .collect();
         self.client().report_repeat(report).await?;
         Ok(intent)
     }

@@ -235,11 +235,15 @@ mod tests {
         let mut state = v1::InvoiceBalance::default();
         let mut read = v1::GetInvoiceResponse::default();
         let mut invoice = debt.to_invoice();
-        let mut decline = v1::MethodDecline::default();
-        decline.payment_method = "pm".into();
-        decline.attempt = 1;
-        let mut order = v1::Order::default();
-        order.account = Some(v1::ProviderAccount::default());
+        let mut decline = v1::MethodDecline {
+            payment_method: "pm".into(),
+            attempt: 1,
+            ..Default::default()
+        };
+        let mut order = v1::Order {
+            account: Some(v1::ProviderAccount::default()),
+            ..Default::default()
+        };
         state.set_owner(Owner::Api);
         for fact in facts.split_terminator(", ") {
             match fact {

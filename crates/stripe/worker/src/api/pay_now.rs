@@ -115,8 +115,10 @@ impl RunningCall {
         let Some(object_id) = &attempt.object else {
             return Ok(());
         };
-        let mut object = v1::ObjectToClose::default();
-        object.provider_object = object_id.to_string();
+        let mut object = v1::ObjectToClose {
+            provider_object: object_id.to_string(),
+            ..Default::default()
+        };
         object.idempotency_key.clone_from(&attempt.idempotency_key);
         object.account = attempt.account.as_ref().map(v1::ProviderAccount::from);
         match self.gate().replace_object(self.client(), &object).await? {

@@ -55,8 +55,10 @@ impl Announcer {
 
     async fn announce(&self, exits: bool) {
         let worker = &self.worker;
-        let mut setup = v1::WorkerSetup::default();
-        setup.worker_id = self.worker_id.to_vec();
+        let mut setup = v1::WorkerSetup {
+            worker_id: self.worker_id.to_vec(),
+            ..Default::default()
+        };
         setup.holder.clone_from(&self.holder);
         setup.serves_api = worker.api.is_some();
         if let Some(callers) = &self.callers {
@@ -66,9 +68,10 @@ impl Announcer {
             .source
             .as_ref()
             .is_some_and(|source| source.is_unconfirmed());
-        let mut request = v1::AnnounceWorkerRequest::default();
-        request.setup = Some(setup);
-        request.exits = exits;
+        let request = v1::AnnounceWorkerRequest {
+            setup: Some(setup),
+            exits,
+        };
         // The run reports a cluster that does not answer, and an older node lacks the method.
         if let Err(failure) = worker.client.announce_worker(request).await {
             tracing::debug!(%failure, "cannot announce this worker");

@@ -28,11 +28,12 @@ pub async fn close_recorded_object(
         .await?
         .into_iter()
         .rfind(|record| record.what == "object attached" && record.detail == recorded);
-    let mut object = v1::ObjectToClose::default();
-    object.invoice_id = last_key.invoice.to_string();
-    object.provider_object = recorded.to_owned();
-    object.idempotency_key = attached.map_or(last_key.to_string(), |record| record.idempotency_key);
-    object.account = Some(gate.provider_account());
+    let object = v1::ObjectToClose {
+        invoice_id: last_key.invoice.to_string(),
+        provider_object: recorded.to_owned(),
+        idempotency_key: attached.map_or(last_key.to_string(), |record| record.idempotency_key),
+        account: Some(gate.provider_account()),
+    };
     gate.close_object(client, &object).await
 }
 

@@ -396,9 +396,11 @@ mod tests {
     #[test]
     fn another_customers_payment_holds_a_copy_back_until_it_is_struck() {
         for (is_asked, time) in [(true, Some(u64::MAX)), (false, None)] {
-            let mut entry = v1::Entry::default();
-            entry.struck = true;
-            entry.doubtful = is_asked;
+            let mut entry = v1::Entry {
+                struck: true,
+                doubtful: is_asked,
+                ..Default::default()
+            };
             entry.set_void_reason(v1::VoidReason::OtherCustomer);
             let mut message = v1::InvoiceBalance::default();
             message.balance.get_or_insert_default().entries.push(entry);

@@ -156,27 +156,31 @@ impl PlainCalls {
 
     /// `call` is unique. It gives the request's id, and the first node.
     async fn charge(&mut self, invoice: &Invoice, call: u64) -> Result<bool> {
-        let mut begin = v1::BeginRequest::default();
-        begin.invoice_id = invoice.id.clone();
-        begin.total_minor = TOTAL_MINOR;
-        begin.currency = CURRENCY.to_owned();
-        begin.customer_id = invoice.customer.clone();
-        begin.holder = HOLDER.to_owned();
-        begin.request_id = [scrambled(call).to_be_bytes(), call.to_be_bytes()].concat();
+        let begin = v1::BeginRequest {
+            invoice_id: invoice.id.clone(),
+            total_minor: TOTAL_MINOR,
+            currency: CURRENCY.to_owned(),
+            customer_id: invoice.customer.clone(),
+            holder: HOLDER.to_owned(),
+            request_id: [scrambled(call).to_be_bytes(), call.to_be_bytes()].concat(),
+            ..Default::default()
+        };
         let answer = self.node(call).begin(begin).await?.into_inner().answer;
         let permission = match answer.context("an answer is missing")? {
             Answer::Permission(permission) => permission,
             Answer::Refusal(state) => return check_paid(&state).map(|()| false),
-            other => anyhow::bail!("an unknown answer: {other:?}"),
         };
 
-        let mut charged = finish_request::Charged::default();
-        charged.payment_id = invoice.payment.clone();
-        let mut finish = v1::FinishRequest::default();
-        finish.key = permission.key;
-        finish.token = permission.token;
-        finish.outcome = Some(finish_request::Outcome::Charged(charged));
-        finish.function_ended = true;
+        let mut charged = finish_request::Charged {
+            payment_id: invoice.payment.clone(),
+            ..Default::default()
+        };
+        let finish = v1::FinishRequest {
+            key: permission.key,
+            token: permission.token,
+            outcome: Some(finish_request::Outcome::Charged(charged)),
+            function_ended: true,
+        };
         let state = self.node(call + 1).finish(finish).await?.into_inner().state;
         check_paid(&state.context("a state is missing")?)?;
         Ok(true)

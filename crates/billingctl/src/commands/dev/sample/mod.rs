@@ -239,11 +239,13 @@ impl Sample {
 
     /// Asks for an attempt with this payment method, as the HTTP API does. Retries keep the method.
     async fn request_charge(&self, sale: &Sale, method: &str) -> Result<(), Problem> {
-        let mut request = v1::RequestChargeRequest::default();
-        request.invoice = Some(self.invoice(sale)?);
-        // The account of a worker with the default settings and a test key.
-        request.account = Some(v1::ProviderAccount::new("stripe", "default", false));
-        request.payment_method = method.to_owned();
+        let request = v1::RequestChargeRequest {
+            invoice: Some(self.invoice(sale)?),
+            // The account of a worker with the default settings and a test key.
+            account: Some(v1::ProviderAccount::new("stripe", "default", false)),
+            payment_method: method.to_owned(),
+            ..Default::default()
+        };
         self.client.request_charge(request).await?;
         Ok(())
     }

@@ -104,8 +104,10 @@ fn invoice(name: &str, debt: &Debt) -> Result<InvoiceFacts> {
     use v1::InvoiceStatus::{Cancelled, Charging, Failed, Paid, Pending, Waiting};
     let mut message = v1::InvoiceBalance::default();
     message.set_owner(v1::Owner::Api);
-    let mut order = v1::Order::default();
-    order.account = Some(v1::ProviderAccount::default());
+    let mut order = v1::Order {
+        account: Some(v1::ProviderAccount::default()),
+        ..Default::default()
+    };
     let mut submitted = Some(debt.to_invoice());
     let status = match name {
         "unknown" => return Ok(InvoiceFacts::default()),
@@ -134,11 +136,13 @@ fn invoice(name: &str, debt: &Debt) -> Result<InvoiceFacts> {
         }
         // The bank has declined the card before the call came, or since.
         "blocked" | "declined" => {
-            let mut decline = v1::MethodDecline::default();
-            decline.payment_method = "pm".into();
-            decline.attempt = if name == "blocked" { 1 } else { 2 };
-            decline.counted = true;
-            decline.retry_in_ms = 60_000;
+            let mut decline = v1::MethodDecline {
+                payment_method: "pm".into(),
+                attempt: if name == "blocked" { 1 } else { 2 },
+                counted: true,
+                retry_in_ms: 60_000,
+                ..Default::default()
+            };
             order.declines.push(decline);
             Pending
         }

@@ -85,10 +85,12 @@ fn a_dispute_above_its_payment_is_a_finding_also_after_a_new_charge() -> Result<
         let entries = &mut message.balance.get_or_insert_default().entries;
         let mut entry = entries[0].clone();
         entry.own = true;
-        let mut dispute = v1::Entry::default();
-        dispute.entry_id = "du_1".to_owned();
-        dispute.payment_id = "a".to_owned();
-        dispute.amount_minor = lost;
+        let mut dispute = v1::Entry {
+            entry_id: "du_1".to_owned(),
+            payment_id: "a".to_owned(),
+            amount_minor: lost,
+            ..Default::default()
+        };
         dispute.set_kind(v1::EntryKind::Dispute);
         entries.push(dispute);
         if is_charged_again {
@@ -185,9 +187,11 @@ fn read_ledger(text: &str) -> Result<(InvoiceJudge, InvoiceCase)> {
             .unwrap_or_default();
         match word {
             "a" | "b" => {
-                let mut entry = v1::Entry::default();
-                entry.entry_id = word.to_owned();
-                entry.amount_minor = number.into();
+                let mut entry = v1::Entry {
+                    entry_id: word.to_owned(),
+                    amount_minor: number.into(),
+                    ..Default::default()
+                };
                 entry.set_kind(v1::EntryKind::Payment);
                 sums.entries.push(entry);
                 invoice.charge_references.push(word.to_owned());

@@ -305,10 +305,12 @@ fn ledger(text: &'static str) -> InLedger {
     let mut balance = v1::Balance::default();
     let mut invoice = v1::GetInvoiceResponse::default();
     for (second, words) in (1..).zip(parts) {
-        let mut entry = v1::Entry::default();
-        entry.entry_id = words.first().to_owned();
-        entry.currency = "EUR".to_owned();
-        entry.amount_minor = words.amount().unwrap();
+        let mut entry = v1::Entry {
+            entry_id: words.first().to_owned(),
+            currency: "EUR".to_owned(),
+            amount_minor: words.amount().unwrap(),
+            ..Default::default()
+        };
         entry.at.get_or_insert_default().seconds = second;
         entry.own = words.has("ours");
         entry.struck = words.has("struck");

@@ -76,8 +76,10 @@ pub async fn run_operator(client: Client, company: Arc<Company>) {
 
 /// Returns the invoices that need a person. One page holds all invoices of a run.
 pub async fn list(client: &Client) -> Result<Vec<v1::InvoiceBalance>, Failure> {
-    let mut request = v1::ListCollectionRequest::default();
-    request.page_size = 1_000;
+    let request = v1::ListCollectionRequest {
+        page_size: 1_000,
+        ..Default::default()
+    };
     Ok(client.list_collection(request).await?.invoices)
 }
 
@@ -330,11 +332,13 @@ impl Visit<'_> {
 
     /// Corrects an invoice whose customer has paid a fee that a restore has lost.
     async fn add_fee(&self, stated: &v1::Invoice) -> Result<(), Failure> {
-        let mut statement = v1::DebtStatement::default();
-        statement.invoice = Some(v1::Invoice {
-            amount_minor: stated.amount_minor + FEE.cast_signed(),
-            ..stated.clone()
-        });
+        let mut statement = v1::DebtStatement {
+            invoice: Some(v1::Invoice {
+                amount_minor: stated.amount_minor + FEE.cast_signed(),
+                ..stated.clone()
+            }),
+            ..Default::default()
+        };
         statement.set_owner(v1::Owner::Operator);
         statement.correct_attempted = true;
         self.client.state_debt(statement).await

@@ -499,14 +499,16 @@ async fn a_blind_look_up_ends_three_attempts(stage: &Stage) -> Result<()> {
 /// waits for the second answer.
 async fn a_late_copy_of_a_refused_begin_opens_nothing(stage: &Stage) -> Result<()> {
     stage.call(PLAIN, Answered(Failed)).await?;
-    let mut begin = v1::BeginRequest::default();
-    begin.invoice_id = stage.invoice.clone();
-    begin.total_minor = AMOUNT.cast_signed();
-    begin.currency = CURRENCY.to_owned();
-    begin.customer_id = CUSTOMER.to_owned();
-    begin.holder = "other-app".to_owned();
-    begin.request_id = vec![7; 16];
-    begin.ttl_ms = 1_000;
+    let begin = v1::BeginRequest {
+        invoice_id: stage.invoice.clone(),
+        total_minor: AMOUNT.cast_signed(),
+        currency: CURRENCY.to_owned(),
+        customer_id: CUSTOMER.to_owned(),
+        holder: "other-app".to_owned(),
+        request_id: vec![7; 16],
+        ttl_ms: 1_000,
+        ..Default::default()
+    };
     let send = async |channel| {
         let mut service = OwnChargeServiceClient::new(channel);
         service.begin(begin.clone()).await

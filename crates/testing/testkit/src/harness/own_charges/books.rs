@@ -204,8 +204,10 @@ impl ProviderBooks {
 
 /// Returns the ids of the invoices that need a person, and have an open attempt.
 async fn unknown_outcomes(client: &Client) -> Result<Vec<String>> {
-    let mut request = v1::ListCollectionRequest::default();
-    request.page_size = PAGE_SIZE;
+    let request = v1::ListCollectionRequest {
+        page_size: PAGE_SIZE,
+        ..Default::default()
+    };
     let mut unknown = Vec::new();
     for listed in client.list_collection(request).await?.invoices {
         let state = listed.invoice.context("a listed invoice has no state")?;

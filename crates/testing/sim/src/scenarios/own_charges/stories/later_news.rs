@@ -251,14 +251,16 @@ async fn an_operator_dates_a_lost_payment(stage: &Stage) -> Result<()> {
         reference: payment.id,
         ..Charged::default()
     };
-    let mut dated = v1::ResolveOnAction::default();
-    dated.resolve = Some(v1::ResolveChargeRequest {
-        invoice_id: stage.invoice.clone(),
-        idempotency_key: unknown.key,
-        word: Some(Word::Charged(charged)),
-        evidence: EVIDENCE.to_owned(),
-    });
-    dated.at = date;
+    let dated = v1::ResolveOnAction {
+        resolve: Some(v1::ResolveChargeRequest {
+            invoice_id: stage.invoice.clone(),
+            idempotency_key: unknown.key,
+            word: Some(Word::Charged(charged)),
+            evidence: EVIDENCE.to_owned(),
+        }),
+        at: date,
+        ..Default::default()
+    };
     stage.act(Action::ResolveOn(dated)).await?;
     let known = stage.client.get_balance(&stage.invoice, false).await?;
     let entries = known.balance.unwrap_or_default().entries;

@@ -106,11 +106,13 @@ async fn three_lost_attempts_wait_for_a_search(stage: &Stage) -> Result<()> {
 async fn an_export_ends_an_attempt_that_it_covers(stage: &Stage) -> Result<()> {
     // The margins are wider than the drift of the machines' clocks.
     let now_ms = || stage.client.env().clock.wall_ms().cast_signed();
-    let mut export = v1::ResolveByExportRequest::default();
-    export.from_unix_ms = now_ms() - 2_000;
-    export.key = stage.ask(stage.bill(80), RequestLost).await?.key;
-    export.to_unix_ms = now_ms();
-    export.evidence = EVIDENCE.to_owned();
+    let mut export = v1::ResolveByExportRequest {
+        from_unix_ms: now_ms() - 2_000,
+        key: stage.ask(stage.bill(80), RequestLost).await?.key,
+        to_unix_ms: now_ms(),
+        evidence: EVIDENCE.to_owned(),
+        ..Default::default()
+    };
     stage.wait_ms(2 * FLIGHT_MS).await;
     let too_short = stage.client.resolve_by_export(export.clone()).await;
     expect_refusal(too_short.map_err(Into::into), "time in flight")?;

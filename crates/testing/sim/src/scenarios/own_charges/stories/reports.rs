@@ -23,16 +23,17 @@ pub const STORIES: &[StoryWithEnding] = &[
 const HOLDER: &str = "raw-app";
 
 fn begin_request(stage: &Stage) -> v1::BeginRequest {
-    let mut begin = v1::BeginRequest::default();
-    begin.invoice_id = stage.invoice.clone();
-    begin.total_minor = AMOUNT.cast_signed();
-    begin.currency = CURRENCY.to_owned();
-    begin.customer_id = stage.invoice.clone();
-    begin.holder = HOLDER.to_owned();
-    begin.request_id = stage.client.env().random.id().to_vec();
-    begin.send_window_ms = SEND_WINDOW.as_millis() as u64;
-    begin.in_flight_ms = IN_FLIGHT_MIN.as_millis() as u64;
-    begin
+    v1::BeginRequest {
+        invoice_id: stage.invoice.clone(),
+        total_minor: AMOUNT.cast_signed(),
+        currency: CURRENCY.to_owned(),
+        customer_id: stage.invoice.clone(),
+        holder: HOLDER.to_owned(),
+        request_id: stage.client.env().random.id().to_vec(),
+        send_window_ms: SEND_WINDOW.as_millis() as u64,
+        in_flight_ms: IN_FLIGHT_MIN.as_millis() as u64,
+        ..Default::default()
+    }
 }
 
 /// Returns the permission. Fails if the ledger gives none.
@@ -76,11 +77,12 @@ impl Holder<'_> {
         outcome: Outcome,
         expected: ChargeReason,
     ) -> Result<()> {
-        let mut finish = v1::FinishRequest::default();
-        finish.key = permission.key.clone();
-        finish.token = permission.token;
-        finish.outcome = Some(outcome);
-        finish.function_ended = self.function_ended;
+        let finish = v1::FinishRequest {
+            key: permission.key.clone(),
+            token: permission.token,
+            outcome: Some(outcome),
+            function_ended: self.function_ended,
+        };
         let send = async |channel| {
             let mut service = OwnChargeServiceClient::new(channel);
             service.finish(finish.clone()).await
@@ -97,17 +99,21 @@ impl Holder<'_> {
 
         let permission = self.begin().await?;
         self.send(&permission, Failed);
-        let mut declined = finish_request::Declined::default();
-        declined.code = "do_not_honor".to_owned();
-        declined.retry_in_ms = retry_in_ms;
+        let declined = finish_request::Declined {
+            code: "do_not_honor".to_owned(),
+            retry_in_ms,
+            ..Default::default()
+        };
         let declined = Outcome::Declined(declined);
         self.finish(&permission, declined, ChargeReason::NotBefore)
             .await?;
         stage.wait_ms(RETRY_MS).await;
 
         let permission = self.begin().await?;
-        let mut not_sent = finish_request::NotSent::default();
-        not_sent.retry_in_ms = retry_in_ms;
+        let not_sent = finish_request::NotSent {
+            retry_in_ms,
+            ..Default::default()
+        };
         let not_sent = Outcome::NotSent(not_sent);
         self.finish(&permission, not_sent, ChargeReason::NotBefore)
             .await?;
@@ -118,9 +124,10 @@ impl Holder<'_> {
         self.finish(&permission, unknown, ChargeReason::OutcomeUnknown)
             .await?;
         stage.wait_ms(FLIGHT_MS).await;
-        let mut not_charged = finish_request::NotCharged::default();
-        not_charged.stopped_holder = HOLDER.to_owned();
-        not_charged.evidence = EVIDENCE.to_owned();
+        let not_charged = finish_request::NotCharged {
+            stopped_holder: HOLDER.to_owned(),
+            evidence: EVIDENCE.to_owned(),
+        };
         let not_charged = Outcome::NotCharged(not_charged);
         self.finish(&permission, not_charged, ChargeReason::NotBefore)
             .await?;
@@ -128,8 +135,10 @@ impl Holder<'_> {
 
         let permission = self.begin().await?;
         let debit = self.send(&permission, Pending);
-        let mut pending = finish_request::Pending::default();
-        pending.payment_id = debit.clone();
+        let pending = finish_request::Pending {
+            payment_id: debit.clone(),
+            ..Default::default()
+        };
         let pending = Outcome::Pending(pending);
         self.finish(&permission, pending, ChargeReason::Pending)
             .await?;
@@ -138,8 +147,10 @@ impl Holder<'_> {
         stage.wait_ms(RETRY_MS).await;
 
         let permission = self.begin().await?;
-        let mut charged = finish_request::Charged::default();
-        charged.payment_id = self.send(&permission, Succeeded);
+        let charged = finish_request::Charged {
+            payment_id: self.send(&permission, Succeeded),
+            ..Default::default()
+        };
         let charged = Outcome::Charged(charged);
         self.finish(&permission, charged, ChargeReason::Paid).await
     }
@@ -165,9 +176,10 @@ async fn each_outcome_counts_after_the_function(stage: &Stage) -> Result<()> {
 async fn a_permission_that_was_given_back_needs_no_person(stage: &Stage) -> Result<()> {
     let lost = begin_request(stage);
     begin(stage, &lost).await?;
-    let mut back = v1::GiveBackRequest::default();
-    back.invoice_id = stage.invoice.clone();
-    back.request_id = lost.request_id.clone();
+    let back = v1::GiveBackRequest {
+        invoice_id: stage.invoice.clone(),
+        request_id: lost.request_id.clone(),
+    };
     let send = async |channel| {
         let mut service = OwnPaymentServiceClient::new(channel);
         service.give_back(back.clone()).await
