@@ -12,18 +12,16 @@ conda_install() {
   micromamba create --quiet --yes --override-channels --channel conda-forge --prefix "$tools/$1" "${@:2}"
 }
 
-# Installs Rust with its library's source and its library for macOS, Zig and cargo-zigbuild, and puts them first on PATH.
-# conda-forge's newest Rust is older than the manifests' rust-version, so its builds pass --ignore-rust-version.
-use_cross_tools() {
-  local rust_version=1.96.0 zig_version=0.17.1 zigbuild_version=0.25.1
-  local rust=$tools/cross-rust-$rust_version zig=$tools/zig-$zig_version-$zigbuild_version
-  if [ ! -d "$rust/lib/rustlib/src" ]; then
-    conda_install "${rust##*/}" rust=$rust_version rust-src=$rust_version rust-std-aarch64-apple-darwin=$rust_version
-  fi
+# Succeeds if Rust's standard library for this target is installed.
+has_target() { [ -d "$(rustc --print target-libdir --target "$1")" ]; }
+
+# Installs Zig and cargo-zigbuild, and puts them first on PATH.
+use_zig() {
+  local zig_version=0.17.1 zigbuild_version=0.25.1
+  local zig=$tools/zig-$zig_version-$zigbuild_version
   if [ ! -x "$zig/bin/cargo-zigbuild" ]; then
     python3 -m venv "$zig"
     "$zig/bin/pip" install --quiet --disable-pip-version-check ziglang==$zig_version cargo-zigbuild==$zigbuild_version
   fi
-  export PATH=$zig/bin:$rust/bin:$PATH RUSTC=$rust/bin/rustc CARGO=$rust/bin/cargo
-  export ZIG_GLOBAL_CACHE_DIR=$zig/cache CARGO_ZIGBUILD_CACHE_DIR=$zig/cache
+  export PATH=$zig/bin:$PATH ZIG_GLOBAL_CACHE_DIR=$zig/cache CARGO_ZIGBUILD_CACHE_DIR=$zig/cache
 }

@@ -28,11 +28,13 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The upgrade test builds a released commit.
+          # Tests read and build released commits.
           fetch-depth: 0
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add rustfmt clippy
+      - if: inputs.all
+        run: rustup target add x86_64-unknown-linux-musl aarch64-unknown-linux-musl aarch64-apple-darwin
       # .ci/install takes actionlint from conda-forge, and also Node, because Debian 12's is too old.
       - uses: mamba-org/setup-micromamba@v2
         with:

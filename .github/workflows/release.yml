@@ -1,4 +1,4 @@
-# Builds the files of a release for a tag such as v0.8.0, and attaches them to the tag's release.
+# Builds the files of a release for a tag such as v0.9.0, and attaches them to the tag's release.
 # docs/reference/releases.md describes them.
 name: Release
 
@@ -61,8 +61,8 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - {runner: ubuntu-24.04, platforms: linux-x64 linux-arm64}
-          - {runner: macos-15, platforms: darwin-arm64}
+          - {runner: ubuntu-24.04, platforms: linux-x64 linux-arm64, targets: 'x86_64-unknown-linux-musl,aarch64-unknown-linux-musl'}
+          - {runner: macos-15, platforms: darwin-arm64, targets: aarch64-apple-darwin}
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     permissions:
@@ -74,17 +74,9 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: 26
-      # On Linux, the build installs its own Rust from conda-forge.
-      - if: runner.os == 'Linux'
-        uses: mamba-org/setup-micromamba@v2
-        with:
-          init-shell: none
-          generate-run-shell: false
-          post-cleanup: none
       - if: runner.os == 'Linux'
         run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends python3-venv qemu-user
-      - if: runner.os == 'macOS'
-        run: rustup toolchain install 1.100 --profile minimal --no-self-update && rustup default 1.100
+      - run: rustup toolchain install 1.100 --profile minimal --no-self-update --target '${{ matrix.targets }}' && rustup default 1.100
       - run: make test-billingd-bin PLATFORMS='${{ matrix.platforms }}'
       - uses: actions/upload-artifact@v4
         with:

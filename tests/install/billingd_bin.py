@@ -1,7 +1,8 @@
 """Installs the built files as a developer without Rust does, and runs the READMEs' charges.
 
-Arguments: the version, and the platforms whose files `make billingd-bin` has built. This machine's
-own platform is installed with pip and npm. On x86-64 Linux, linux-arm64 runs under qemu-user.
+Arguments: the version, and the platforms whose files `make billingd-bin` has built. `host` and this
+machine's own platform are installed with pip and npm. On x86-64 Linux, linux-arm64 runs under
+qemu-user.
 """
 
 import json
@@ -26,6 +27,7 @@ WHEEL_TAGS = {
     "linux-x64": "manylinux_2_17_x86_64",
     "linux-arm64": "manylinux_2_17_aarch64",
     "darwin-arm64": "macosx_11_0_arm64",
+    "host": "linux_",
 }
 # The only programs on the developer's PATH. pip calls `uname`, and tar calls `gzip`.
 TOOLS = ("node", "npm", "sh", "tar", "gzip", "uname")
@@ -62,6 +64,10 @@ def tool(name: str) -> str:
 def own_platform() -> str:
     cpu = {"x86_64": "x64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
     return f"{sys.platform}-{cpu}"
+
+
+def folder_of(name: str) -> Path:
+    return BUILT / ("billingd-bin-host" if name == "host" else "billingd-bin")
 
 
 def example_in(page: str, language: str) -> tuple[str, str]:
@@ -117,12 +123,12 @@ class Developer:
 
     def wheel(self, name: str) -> Path:
         pattern = f"billingd_bin-{self.version}-py3-none-{WHEEL_TAGS[name]}*.whl"
-        found = list((BUILT / "billingd-bin").glob(pattern))
+        found = list(folder_of(name).glob(pattern))
         expect(len(found) == 1, f"{pattern} matches {found}")
         return found[0]
 
     def npm_file(self, name: str) -> Path:
-        return BUILT / f"billingd-bin/billingd-bin-{self.version}-{name}.tgz"
+        return folder_of(name) / f"billingd-bin-{self.version}-{name}.tgz"
 
     def expect_programs(self, folder: str, *emulator: str) -> None:
         for name in PROGRAMS:
@@ -174,7 +180,8 @@ def check_npm_file(developer: Developer, name: str) -> None:
     client = BUILT / f"npm/billingd-{developer.version}.tgz"
     developer.npm_install(client)
     error = developer.run("node", "with-node.mjs", fails=True)
-    expect(f"./billingd-bin-VERSION-{name}.tgz" in error, f"without the program, Node says {error}")
+    advised = f"./billingd-bin-VERSION-{own_platform()}.tgz"
+    expect(advised in error, f"without the program, Node says {error}")
     developer.npm_install("--no-save", developer.npm_file(name))
     developer.expect_programs("node_modules/.bin")
     expect_licences(developer.folder / "node_modules/billingd-bin", name)
@@ -219,7 +226,7 @@ def main(version: str, *names: str) -> None:
     for name in names:
         with tempfile.TemporaryDirectory(prefix="billingd-bin-") as folder:
             developer = Developer(Path(folder), version)
-            if name == own_platform():
+            if name in ("host", own_platform()):
                 check_wheel(developer, name)
                 check_npm_file(developer, name)
             elif (own_platform(), name) == ("linux-x64", "linux-arm64"):

@@ -23,13 +23,13 @@ def mach_o(major: int, minor: int, library: bytes = b"/usr/lib/libSystem.B.dylib
     return header + build_version + struct.pack("<III12x64s", 0xC, 88, 24, library)
 
 
-def pack(billingd: bytes, billingctl: bytes) -> tuple[list[str], str]:
+def pack(billingd: bytes, billingctl: bytes, *flags: str) -> tuple[list[str], str]:
     """Returns the names of the written files, and the error."""
     with tempfile.TemporaryDirectory() as folder:
         Path(folder, "billingd").write_bytes(billingd)
         Path(folder, "billingctl").write_bytes(billingctl)
         Path(folder, "THIRD-PARTY-LICENSES").write_text("notices")
-        command = [sys.executable, "-B", str(PACK), folder, "1.2.3", f"{folder}/out"]
+        command = [sys.executable, "-B", str(PACK), folder, "1.2.3", f"{folder}/out", *flags]
         ended = subprocess.run(command, capture_output=True, text=True, check=False)
         written = sorted(path.name for path in Path(folder).glob("out/*"))
     assert (ended.returncode == 0) == bool(written), ended
@@ -46,6 +46,11 @@ class Tags(unittest.TestCase):
         ):
             files = [f"billingd-bin-1.2.3-{name}.tgz", f"billingd_bin-1.2.3-py3-none-{tag}.whl"]
             self.assertEqual(pack(program, program), (files, ""))
+
+    def test_files_for_the_host_have_no_name_of_a_release(self) -> None:
+        program = elf(X86_64, PT_LOAD, PT_INTERP)
+        files = ["billingd-bin-1.2.3-host.tgz", "billingd_bin-1.2.3-py3-none-linux_x86_64.whl"]
+        self.assertEqual(pack(program, program, "--host"), (files, ""))
 
     def test_a_program_that_would_make_the_tag_false_is_refused(self) -> None:
         for billingctl, why in (

@@ -1,7 +1,7 @@
 """Compares the CPU time of `charge_once` with that of the same two calls through bare grpcio.
 
 Both sides take turns against one node, and only this process's CPU time counts. Run it with
-`make bench-python`.
+`make bench BENCH=python`.
 """
 
 import argparse

@@ -1,5 +1,5 @@
 //! Kills leaders of a real cluster while clients acquire leases. Every acknowledged lease keeps its
-//! token, and tokens only grow. `make bench-failover` measures how long a failover takes.
+//! token, and tokens only grow. `make bench BENCH=failover` measures how long a failover takes.
 
 use anyhow::Result;
 use billing_testkit::harness::AcquireLoad;

@@ -1,5 +1,5 @@
 //! A node with a thousand sessions and hundreds of waiters: no session is lost, waiters are served
-//! in order, and the leases of dead sessions expire. `make bench-crowd` has larger numbers.
+//! in order, and the leases of dead sessions expire. `make bench BENCH=crowd` has larger numbers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! Tests of the Stripe worker with real processes. Build the programs first (`make debug-stripe`).
+//! Tests of the Stripe worker with real processes. Build the programs first (`make debug`).
 //! The tests run side by side, so none may change the state of this process, such as its umask.
 
 mod api;

@@ -16,7 +16,7 @@ import tarfile
 import zipfile
 from pathlib import Path
 
-from program_headers import NotPortable, Platform, platform_of
+from program_headers import NotPortable, Platform, host_platform_of, platform_of
 
 REPOSITORY = Path(__file__).resolve().parents[4]
 PROGRAMS = ("billingd", "billingctl")
@@ -108,11 +108,11 @@ def npm_file(programs: Files, licences: Files, version: str, platform: Platform)
     return gzip.compress(packed.getvalue(), COMPRESSION_LEVEL, mtime=0)
 
 
-def common_platform(programs: Files) -> Platform:
+def common_platform(programs: Files, for_host: bool) -> Platform:
     platforms = set()
     for name, content in programs.items():
         try:
-            platforms.add(platform_of(content))
+            platforms.add(host_platform_of(content) if for_host else platform_of(content))
         except NotPortable as error:
             sys.exit(f"cannot pack {name}: {error}")
     if len(platforms) != 1:
@@ -120,9 +120,9 @@ def common_platform(programs: Files) -> Platform:
     return platforms.pop()
 
 
-def pack(folder: Path, version: str, output: Path) -> None:
+def pack(folder: Path, version: str, output: Path, for_host: bool) -> None:
     programs = {name: (folder / name).read_bytes() for name in PROGRAMS}
-    platform = common_platform(programs)
+    platform = common_platform(programs, for_host)
     notices = (
         REPOSITORY / "LICENSE-APACHE",
         REPOSITORY / "LICENSE-MIT",
@@ -131,7 +131,7 @@ def pack(folder: Path, version: str, output: Path) -> None:
     licences = {path.name: path.read_bytes() for path in notices}
     packers = {
         f"billingd_bin-{version}-py3-none-{'.'.join(platform.wheel_tags)}.whl": wheel,
-        f"billingd-bin-{version}-{platform.os}-{platform.cpu}.tgz": npm_file,
+        f"billingd-bin-{version}-{platform.name}.tgz": npm_file,
     }
     output.mkdir(parents=True, exist_ok=True)
     for name, packer in packers.items():
@@ -145,11 +145,12 @@ def main() -> None:
     parser.add_argument("folder", type=Path, help="has the programs and THIRD-PARTY-LICENSES")
     parser.add_argument("version")
     parser.add_argument("output", type=Path, help="the folder for the two files")
+    parser.add_argument("--host", action="store_true", help="the files are for this machine only")
     arguments = parser.parse_args()
     if not VERSION.fullmatch(arguments.version):
         parser.error("the version must look like 1.2.3 or 1.2.3+local1")
     try:
-        pack(arguments.folder, arguments.version, arguments.output)
+        pack(arguments.folder, arguments.version, arguments.output, arguments.host)
     except OSError as error:
         sys.exit(f"cannot pack: {error}")
 

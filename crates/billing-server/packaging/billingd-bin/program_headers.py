@@ -27,6 +27,16 @@ class Platform:
     os: str
     cpu: str
     wheel_tags: tuple[str, ...]
+    # The end of the npm file's name.
+    name: str
+
+
+def host_platform_of(program: bytes) -> Platform:
+    """For a Linux program that may need its builder's libraries. The tag promises only the CPU."""
+    if not program.startswith(ELF_64_LITTLE_ENDIAN):
+        raise NotPortable("it is no program for 64-bit Linux")
+    cpu, name = _elf_machine(program)
+    return Platform("linux", cpu, (f"linux_{name}",), "host")
 
 
 def platform_of(program: bytes) -> Platform:
@@ -41,19 +51,24 @@ def platform_of(program: bytes) -> Platform:
     raise NotPortable("it is no program for 64-bit Linux or arm64 macOS")
 
 
-def _linux_platform(program: bytes) -> Platform:
-    (machine,) = struct.unpack_from("<H", program, 18)
+def _elf_machine(program: bytes) -> tuple[str, str]:
+    machine = int.from_bytes(program[18:20], "little")
     if machine not in ELF_MACHINES:
         raise NotPortable("it is neither for x86-64 nor for arm64")
+    return ELF_MACHINES[machine]
+
+
+def _linux_platform(program: bytes) -> Platform:
+    cpu, name = _elf_machine(program)
     (table,) = struct.unpack_from("<Q", program, 32)
     entry_bytes, entries = struct.unpack_from("<HH", program, 54)
     for index in range(entries):
         (kind,) = struct.unpack_from("<I", program, table + index * entry_bytes)
         if kind == PT_INTERP:
             raise NotPortable("it is linked dynamically, so it needs one particular C library")
-    cpu, name = ELF_MACHINES[machine]
     # A static program runs beside any C library. These are the oldest tags that both CPUs have.
-    return Platform("linux", cpu, (f"manylinux_2_17_{name}", f"musllinux_1_1_{name}"))
+    tags = (f"manylinux_2_17_{name}", f"musllinux_1_1_{name}")
+    return Platform("linux", cpu, tags, f"linux-{cpu}")
 
 
 def _macos_platform(program: bytes) -> Platform:
@@ -77,4 +92,4 @@ def _macos_platform(program: bytes) -> Platform:
         start += size
     if oldest_macos is None:
         raise NotPortable("it names no version of macOS")
-    return Platform("darwin", "arm64", (f"macosx_{oldest_macos}_0_arm64",))
+    return Platform("darwin", "arm64", (f"macosx_{oldest_macos}_0_arm64",), "darwin-arm64")

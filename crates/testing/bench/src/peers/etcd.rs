@@ -45,7 +45,7 @@ pub fn version() -> Result<String> {
     let output = Command::new(PROGRAM)
         .arg("--version")
         .output()
-        .context("etcd is not on the PATH: `make bench`, `make bench-peers` and `make bench-failover` fetch it and put it there")?;
+        .context("etcd is not on the PATH: `make bench` fetches it and puts it there")?;
     let text = String::from_utf8_lossy(&output.stdout);
     let line = text.lines().next().context("etcd names no version")?;
     Ok(line.to_owned())

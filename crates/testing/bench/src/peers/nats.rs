@@ -32,9 +32,10 @@ const KEYS: &str = "$KV.bench.";
 
 /// Returns the line that `nats-server --version` prints.
 pub fn version() -> Result<String> {
-    let output = Command::new(PROGRAM).arg("--version").output().context(
-        "nats-server is not on the PATH: `make bench-peers` fetches it and puts it there",
-    )?;
+    let output = Command::new(PROGRAM)
+        .arg("--version")
+        .output()
+        .context("nats-server is not on the PATH: `make bench` fetches it and puts it there")?;
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
