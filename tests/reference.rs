@@ -231,7 +231,7 @@ The gRPC package `billing.v1`, as defined in [`proto/billing/v1`](../../proto/bi
 a call fails.
 
 Fields that end in `_ms` are milliseconds. Of the fields that are marked `one of` the same name, at
-most one is set. [Upgrades](upgrade.md#newer-fields-of-the-api) says which versions count as older.
+most one is set.
 
 "
     .to_owned();

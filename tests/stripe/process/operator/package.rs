@@ -67,11 +67,6 @@ async fn the_archive_charges_from_any_folder_and_has_its_notices() -> Result<()>
         "LICENSE-MIT",
         "LICENSE-APACHE",
         "docs/stripe/http.md",
-        // Released settings, units and examples name these pages.
-        "docs/clients/http.md",
-        "docs/reference/http.md",
-        "docs/reference/reconcile.md",
-        "docs/reference/worker.md",
         "crates/support/observe/monitoring/alerts.yml",
         "crates/support/observe/monitoring/worker-alerts.yml",
         "proto/billing/v1/lease.proto",
