@@ -2,6 +2,8 @@
 //! and `billingctl`, and compares them with the files. `UPDATE_GOLDEN=1` writes the files. Also
 //! checks the examples in those help texts.
 
+#[path = "reference/python_descriptors.rs"]
+mod python_descriptors;
 #[path = "reference/mod.rs"]
 mod shared;
 

@@ -200,7 +200,6 @@ class Channels:
             metadata = self.ledger.metadata(path)
             if self._token:
                 metadata += (("authorization", f"Bearer {self._token}"),)
-            path = self.ledger.path_prefix + path
             future = self._channel(node).call(path, request, timeout, metadata)
         except BaseException:
             _process.calls.discard(call)

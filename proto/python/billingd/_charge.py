@@ -27,7 +27,7 @@ from ._lease import Lease, usable
 from ._leftovers import Leftovers
 from ._messages import CLASSES
 from ._news import Failed, as_decline
-from ._nodes import DENIALS, SAME_NODE_AFTER_DENIAL_S, Nodes, Stopped, WaitForRoom, needs_upgrade
+from ._nodes import DENIALS, SAME_NODE_AFTER_DENIAL_S, Nodes, Stopped, WaitForRoom
 from ._outcomes import (
     Charged,
     ChargeReason,
@@ -274,10 +274,6 @@ class Charge:
 
     def _may_start(self, permission: Permission) -> bool:
         self._refuse_child()
-        # An older node has ignored the setting, and would let a caller with the key continue.
-        if self._request.begin.sends_reference and not permission._reference:
-            self._returned = NotSent("the node knows no references")
-            raise needs_upgrade("sends_reference")
         if self._request.running.is_stopped:
             self._returned = _STOPPED
             return False
@@ -404,7 +400,7 @@ class Charge:
         return _Refusal(state) if state else None
 
     def _give_back(self, until: float) -> ChargeState | None:
-        """Returns `None` if no copy has got a permission, or the cluster is too old to say."""
+        """Returns `None` if no copy has got a permission, or the cluster refuses the call."""
         self._refuse_child()
         fields = {"invoice_id": self._request.begin.invoice_id, "request_id": self._request_id}
         try:
@@ -416,7 +412,7 @@ class Charge:
         self._end_callers_lease()
         return state_from_wire(response.state)
 
-    def _ask(self, until: float, wait: WaitForRoom | None = None) -> Permission | _Refusal:
+    def _ask(self, until: float, wait: WaitForRoom) -> Permission | _Refusal:
         self._refuse_child()
         response, sent_at = self._nodes.call_with("Begin", self._next_copy, until, None, wait)
         if response.refusal.reason == ChargeReason.HELD.value and self._copies_sent > 1:
@@ -446,20 +442,12 @@ class Charge:
         would otherwise need a person."""
         until = now() + _TAKE_BACK_FOR_S
         try:
-            if self._even_if_closed(lambda: self._give_back(until)):
-                return
-            # A cluster that still has a node before version 0.7 ignores GiveBack, and answers as if
-            # no copy had got a permission. It takes back only one that a repeat gets.
-            with self._nodes.turn("Begin", until) as deadline:
-                answer = self._even_if_closed(lambda: self._ask(deadline))
-        except (Refused, RuntimeError):  # RuntimeError: this is a forked child.
+            self._even_if_closed(lambda: self._give_back(until))
+        except RuntimeError:  # This is a forked child.
             return
         except Unavailable as error:
             message = "nothing was sent for %s, but it may be listed with an unknown outcome: %s"
             _log.warning(message, self._request.begin.invoice_id, error)
-            return
-        if isinstance(answer, Permission):
-            self._report(answer, _NOT_STARTED)
 
     def _renew_until_left(self, token: int) -> None:
         """Renews the lease with the TTL that it has, until the function ends or the cluster

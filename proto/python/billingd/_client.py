@@ -11,15 +11,14 @@ from typing import Any, Self
 from ._channels import Channels
 from ._charge import ChargeRequest, finish, finish_reports
 from ._context import LeaseContext, is_async, is_generator
-from ._errors import Refused
 from ._events import EventPage, read_events
 from ._flag import Flag
 from ._invoices import OwnInvoice, checked_version, entry_to_wire, invoice_from_wire
 from ._lease import Lease, Request, default_holder, finish_releases
 from ._look_up import LookUp, LookUpOutcome, charge, charge_async
 from ._messages import CLASSES
-from ._news import Failed, PaymentNews, Refunded, Returned, Reversed, news_to_wire, required_id
-from ._nodes import Nodes, needs_upgrade
+from ._news import Failed, PaymentNews, Reversed, news_to_wire, required_id
+from ._nodes import Nodes
 from ._outcomes import (
     Charged,
     ChargeResult,
@@ -149,7 +148,7 @@ class Client:
         keys_honoured: float | None = None,
         lease: Lease | None = None,
         report_for: float = 300,
-        look_up: Callable[[LookUp], LookUpOutcome | Returned | Refunded] | None = None,
+        look_up: Callable[[LookUp], LookUpOutcome] | None = None,
         sends_reference: bool = False,
         version: int | None = None,
         provider: str | None = None,
@@ -236,7 +235,7 @@ class Client:
         keys_honoured: float | None = None,
         lease: Lease | None = None,
         report_for: float = 300,
-        look_up: Callable[[LookUp], Awaitable[LookUpOutcome | Returned | Refunded]] | None = None,
+        look_up: Callable[[LookUp], Awaitable[LookUpOutcome]] | None = None,
         sends_reference: bool = False,
         version: int | None = None,
         provider: str | None = None,
@@ -293,13 +292,7 @@ class Client:
         """
         fields = news_to_wire(invoice_id, news, reference, at, day)
         prepare_green_threads()
-        try:
-            response = self._nodes.call("ReportPayment", now() + self._timeout, **fields)
-        except Refused as refused:
-            # A node of version 0.7 finds no status in a reversal.
-            if isinstance(news, Reversed) and "status must be" in str(refused):
-                raise needs_upgrade("Reversed") from refused
-            raise
+        response = self._nodes.call("ReportPayment", now() + self._timeout, **fields)
         return state_from_wire(response.state)
 
     async def report_payment_async(
@@ -312,10 +305,8 @@ class Client:
         day: tuple[datetime, datetime] | None = None,
     ) -> ChargeState:
         """As `report_payment`, without blocking the event loop."""
-        # A subclass that was written for version 0.7 takes no `day`.
-        newer = {} if day is None else {"day": day}
         return await asyncio.to_thread(
-            self.report_payment, invoice_id, news, reference=reference, at=at, **newer
+            self.report_payment, invoice_id, news, reference=reference, at=at, day=day
         )
 
     def report_charged(

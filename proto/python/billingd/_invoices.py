@@ -1,8 +1,8 @@
 """An invoice that the application charges itself, and the form of its changes on the wire."""
 
-from dataclasses import InitVar, dataclass
+from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ._news import required_id, unix_ms
 from ._outcomes import ChargeState, checked_amount, state_from_wire
@@ -36,18 +36,11 @@ class OwnInvoice:
     """What remains to be charged."""
     needs_person: bool
     """billingd lists the invoice for a person."""
-    if TYPE_CHECKING:
-        to_refund_minor: int = 0
-        """What the customer has paid too much. It is zero during any question, open dispute or
-        running payment, for an excess of recorded transfers alone, and before version 0.8.
+    to_refund_minor: int = 0
+    """What the customer has paid too much. It is zero during any question, open dispute or running
+    payment, and for an excess of recorded transfers alone.
 
-        billingd does not make a refund happen only once: the sum stays until you report it."""
-    else:
-        # Not a field, because programs unpack `astuple(invoice)` or store `asdict(invoice)`.
-        to_refund_minor: InitVar[int] = 0
-
-        def __post_init__(self, to_refund_minor: int) -> None:
-            object.__setattr__(self, "to_refund_minor", to_refund_minor)
+    billingd does not make a refund happen only once: the sum stays until you report it."""
 
 
 def invoice_from_wire(invoice: Any) -> OwnInvoice:

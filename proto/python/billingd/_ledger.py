@@ -27,11 +27,6 @@ class LedgerName:
                 raise ValueError("ledger must be the name that `billingctl cluster status` shows")
             self._metadata[METADATA] = name
 
-    @property
-    def path_prefix(self) -> str:
-        """A node that would ignore the name serves no path with this prefix."""
-        return "/named" if self.is_setting else ""
-
     def metadata(self, path: str) -> tuple[tuple[str, str], ...]:
         """What a call to this path adds to its metadata."""
         return tuple(self._metadata.copy().items()) if self._covers(path) else ()

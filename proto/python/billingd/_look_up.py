@@ -8,10 +8,10 @@ import inspect
 import logging
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import Any
 
 from ._charge import Charge, ChargeRequest, drop_later_work
-from ._news import Failed, Refunded, Returned, failure_to_wire, news_to_wire
+from ._news import Failed, Refunded, Returned, failure_to_wire, money_back_to_wire, required_id
 from ._outcomes import (
     Charged,
     ChargeReason,
@@ -63,15 +63,7 @@ class NoPayment:
     """The provider has answered, and shows no payment for the attempt."""
 
 
-# Programs match this exhaustively, so it lacks the newer answers `Returned` and `Refunded`.
-LookUpOutcome = Charged | Pending | Failed | NoPayment
-
-
-class _Report(NamedTuple):
-    """The call that tells the cluster what a look-up has found."""
-
-    method: str
-    fields: dict[str, Any]
+LookUpOutcome = Charged | Pending | Failed | Returned | Refunded | NoPayment
 
 
 def charge(
@@ -85,10 +77,10 @@ def charge(
     if look_up is None or not first.look_up_ticket:
         return result
     found = look_up(_question(request, result.state))
-    report = _report_of(request, found, result.state.key, first.look_up_ticket)
-    if report is None:
+    answer = _answer_of(request, found, result.state.key)
+    if answer is None:
         return result
-    state = _send(request, report)
+    state = _send(request, result.state.key, first.look_up_ticket, answer)
     return Charge(request).run(send) if _may_be_free(request, state) else ChargeResult(None, state)
 
 
@@ -104,10 +96,10 @@ async def charge_async(
         return result
     found = look_up(_question(request, result.state))
     found = await found if inspect.isawaitable(found) else found
-    report = _report_of(request, found, result.state.key, first.look_up_ticket)
-    if report is None:
+    answer = _answer_of(request, found, result.state.key)
+    if answer is None:
         return result
-    state = await asyncio.to_thread(_send, request, report)
+    state = await asyncio.to_thread(_send, request, result.state.key, first.look_up_ticket, answer)
     if _may_be_free(request, state):
         return await Charge(request).run_async(send)
     return ChargeResult(None, state)
@@ -119,18 +111,7 @@ def _question(request: ChargeRequest, state: ChargeState) -> LookUp:
     return LookUp(name, is_reference, state.payment_id or None)
 
 
-def _report_of(request: ChargeRequest, found: object, key: str, ticket: str) -> _Report | None:
-    """`None`: the look-up has returned no answer."""
-    if isinstance(found, Returned | Refunded):
-        # Money that has gone back needs no ticket, and every release takes it as news.
-        return _Report("ReportPayment", news_to_wire(request.begin.invoice_id, found, key, None))
-    answer = _answer_of(request, found, key)
-    if answer is None:
-        return None
-    return _Report("AnswerLookUp", {"key": key, "ticket": ticket, **answer})
-
-
-def _answer_of(request: ChargeRequest, found: object, key: str) -> dict[str, object] | None:
+def _answer_of(request: ChargeRequest, found: object, key: str) -> dict[str, Any] | None:
     """The answer in an `AnswerLookUpRequest`. `None`: the look-up has returned no answer."""
     asked_minor = request.begin.amount_minor or request.begin.total_minor
     match found:
@@ -139,6 +120,10 @@ def _answer_of(request: ChargeRequest, found: object, key: str) -> dict[str, obj
         case Failed():
             payment_id = wire_text("payment_id", found.payment_id)
             return {"failed": {"payment_id": payment_id, **failure_to_wire(found)}}
+        case Returned() | Refunded():
+            kind = "returned" if isinstance(found, Returned) else "refunded"
+            payment_id = required_id("payment_id", found.payment_id)
+            return {kind: {"payment_id": payment_id, **money_back_to_wire(found)}}
         case Charged() | Pending():
             outcome = outcome_of(found, asked_minor)
             return None if isinstance(outcome, Unknown) else outcome_to_wire(outcome)
@@ -150,8 +135,9 @@ def _answer_of(request: ChargeRequest, found: object, key: str) -> dict[str, obj
             return None
 
 
-def _send(request: ChargeRequest, report: _Report) -> ChargeState:
-    response = request.nodes.call(report.method, now() + request.timeout, **report.fields)
+def _send(request: ChargeRequest, key: str, ticket: str, answer: dict[str, Any]) -> ChargeState:
+    until = now() + request.timeout
+    response = request.nodes.call("AnswerLookUp", until, key=key, ticket=ticket, **answer)
     return state_from_wire(response.state)
 
 

@@ -63,7 +63,7 @@ class Reversed:
 
 # What `send`, a look-up and `Client.report_payment` all accept.
 PaymentStatus = Charged | Pending | Failed
-# Programs match this exhaustively, so it lacks the newer `Reversed`.
+# What `Client.report_payment` accepts, besides `Reversed`.
 PaymentNews = Charged | Pending | Failed | Returned | Refunded
 
 
@@ -79,7 +79,7 @@ def news_to_wire(
     news: PaymentNews | Reversed,
     reference: str | None,
     at: datetime | None,
-    day: tuple[datetime, datetime] | None = None,
+    day: tuple[datetime, datetime] | None,
 ) -> dict[str, Any]:
     """The fields of a `ReportPaymentRequest`. Raises `TypeError` or `ValueError` for a wrong one."""
     status = _status_to_wire(news)
@@ -125,9 +125,9 @@ def _status_to_wire(news: object) -> dict[str, object]:
         case Failed():
             return {"failed": failure_to_wire(news)}
         case Returned():
-            return {"returned": _money_back("return_id", news.return_id, news.amount_minor)}
+            return {"returned": money_back_to_wire(news)}
         case Refunded():
-            return {"refunded": _money_back("refund_id", news.refund_id, news.amount_minor)}
+            return {"refunded": money_back_to_wire(news)}
         case Reversed():
             return {"reversed": {"id": required_id("reversed_id", news.reversed_id)}}
         case _:
@@ -135,9 +135,10 @@ def _status_to_wire(news: object) -> dict[str, object]:
             raise TypeError(f"news must be {kinds}, and not {type(news).__name__}")
 
 
-def _money_back(name: str, own_id: str, amount_minor: int) -> dict[str, object]:
-    amount = checked_amount("amount_minor", amount_minor)
-    return {"id": required_id(name, own_id), "amount_minor": amount}
+def money_back_to_wire(back: Returned | Refunded) -> dict[str, object]:
+    name = "return_id" if isinstance(back, Returned) else "refund_id"
+    amount = checked_amount("amount_minor", back.amount_minor)
+    return {"id": required_id(name, getattr(back, name)), "amount_minor": amount}
 
 
 def required_id(name: str, value: object) -> str:

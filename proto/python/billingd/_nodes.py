@@ -4,7 +4,8 @@ Every node forwards to the leader, and every request here is safe to repeat. So 
 given up: the next node gets a copy if `_copies.py` allows one, and the first answer counts.
 
 A node of another cluster would grant its copy at once. So the path of each call has the id of a
-data folder, and only the cluster that has this folder serves the call.
+data folder, and only the cluster that has this folder serves the call. The status that names this
+folder also says whether the cluster is new enough.
 """
 
 import enum
@@ -25,10 +26,16 @@ from ._errors import CursorGone, HeldByOther, Refused, Unavailable
 from ._flag import Flag
 from ._lanes import Lanes, Turn
 from ._ledger import METADATA
-from ._messages import CLASSES, SERVICES, error_detail, error_reason, response_class
+from ._messages import CLASSES, error_detail, error_reason, path_of, request_class, response_class
 from ._outcomes import state_from_wire
 from ._runtime import now
 
+# The release of version 0.8. A cluster must use it before it gets any other call than GetStatus.
+_RELEASE_MIN = 8
+_NEEDS_UPGRADE = (
+    "the cluster is too old for this call, and has changed nothing: upgrade all its nodes. "
+    "This client needs version 0.8 or later"
+)
 _NEXT_NODE_AFTER_FAILURE_S = 0.05
 # The pause before a node is asked again that has turned the client away.
 SAME_NODE_AFTER_DENIAL_S = 0.5
@@ -43,9 +50,8 @@ _SILENT_AFTER_S = 1
 _OBJECT_WITHIN_S = 1
 _REASONS_TO_REPEAT = ("NOT_APPLIED", "OUTCOME_UNKNOWN")
 DENIALS = ("UNAUTHENTICATED", "PERMISSION_DENIED", "UNIMPLEMENTED")
-# The words of a node that knows the folder in the path, and is too old for the method.
-_UNKNOWN_METHOD = "does not know the method"
-_OWN_SERVICES = ("OwnChargeService", "OwnPaymentService", "OwnInvoiceService", "EventService")
+# A node says this with UNIMPLEMENTED, which is also the code for an unknown method.
+_UNKNOWN_FOLDER = "does not know that folder"
 _REFUSALS: dict[str, type[Refused]] = {"HELD_BY_OTHER": HeldByOther, "CURSOR_GONE": CursorGone}
 
 # The module's own generator belongs to the program, which may have seeded it.
@@ -70,10 +76,9 @@ class _Kind(enum.Enum):
     ANSWERED = enum.auto()
     REFUSED = enum.auto()  # By the cluster, so every node would say the same.
     BUSY = enum.auto()  # The node takes the client's calls, and could not serve this one.
-    DENIED = enum.auto()  # By this node. Another may have a newer list of tokens.
+    DENIED = enum.auto()  # By this node. Another may have a newer list of tokens, or be newer.
     FOREIGN = enum.auto()  # The node does not know the folder in the path.
-    OLD = enum.auto()  # The node is older than 0.4, and knows no path with a folder.
-    OTHER_LEDGER = enum.auto()  # Or the node is too old to name its ledger, and the client asks.
+    OTHER_LEDGER = enum.auto()
     DOWN = enum.auto()
 
 
@@ -116,7 +121,7 @@ class Nodes:
         self._channels = channels
         self._majority = len(self.endpoints) // 2 + 1
         self._answered_last = 0
-        # The id of a data folder of the cluster. None: not known yet. Empty: its nodes name none.
+        # The id of a data folder of the cluster. None: the next call must choose and check one.
         self._folder: str | None = None
         self._traffic = _Traffic(len(self.endpoints))
 
@@ -141,7 +146,7 @@ class Nodes:
     def call(self, method: str, until: float, stop: Flag | None = None, **fields: object) -> Any:
         """Waits for its turn, and returns the response. Raises `Refused`, `Unavailable` at `until`,
         or `Stopped` once `stop` is set. The wait can move `until`: see `Turn.until`."""
-        request = CLASSES[f"{method}Request"](**fields).SerializeToString()
+        request = request_class(method)(**fields).SerializeToString()
         if fields.get("wait_ms"):
             return self.wait_for(method, lambda: request, until, stop or Flag())
         with self.turn(method, until, stop) as deadline:
@@ -197,10 +202,10 @@ class Nodes:
 
     def _answer(self, call: _Call, until: float) -> tuple[Any, float]:
         while True:
-            folder = self._folder if len(self.endpoints) > 1 else ""
+            folder = self._folder
             if folder is None:
                 folder = self._folder = self._choose_cluster(until, call.stop)
-            reply = self._first_answer(call, folder, until)
+            reply = self._first_answer(call, folder if len(self.endpoints) > 1 else "", until)
             if reply.kind is _Kind.ANSWERED:
                 self._folder = reply.folder or folder
                 return response_class(call.method).FromString(reply.response), reply.sent_at
@@ -211,6 +216,8 @@ class Nodes:
         objectors: list[int] = []
         while True:
             folder = self._first_answer(_status_call(stop), "", until).folder
+            if len(self.endpoints) == 1:
+                return folder
             replies: dict[int, _Reply] = {}
             end = now() + min(_OBJECT_WITHIN_S, (until - now()) / 2)
             with closing(self._replies(_status_call(stop), folder, end)) as arriving:
@@ -247,9 +254,9 @@ class Nodes:
                 if len(_nodes_with(_Kind.FOREIGN, replies)) >= self._majority:
                     return reply
                 if all(_is_of_no_use(replies.get(one)) for one in range(len(self.endpoints))):
-                    _raise_denial(call.method, replies)
+                    _raise_denial(replies)
         if len(_nodes_with(_Kind.DENIED, replies)) >= self._majority:
-            _raise_denial(call.method, replies)
+            _raise_denial(replies)
         errors = dict.fromkeys(self.endpoints, "no answer")
         errors.update((self.endpoints[node], reply.message) for node, reply in replies.items())
         # A lost majority explains the other errors, so it comes first.
@@ -261,7 +268,8 @@ class Nodes:
     ) -> Generator[tuple[int, _Reply], None, None]:
         """Sends copies to the nodes in turn until `until`, and yields each node's replies."""
         count = len(self.endpoints)
-        path = f"/billing.v1.{SERVICES.get(call.method, 'LeaseService')}/{call.method}"
+        prefix = f"/cluster-of/{folder}" if folder else ""
+        path = prefix + path_of(call.method)
         traffic = self._own_traffic()
         copies: dict[int, grpc.Future[bytes]] = {}
         # At most one entry for each copy, and those from `wake`.
@@ -269,7 +277,6 @@ class Nodes:
         wake = partial(finished.put, None)
         sent_at = [0.0] * count
         pauses = _Pauses(count)
-        prefixes = [f"/cluster-of/{folder}" if folder else ""] * count
         first, send_at = self._answered_last, now()
         wait = call.wait_for_room
         timeout = until - now()
@@ -282,9 +289,7 @@ class Nodes:
             if os.getpid() != traffic.pid:  # Under gevent, a fork copies the caller.
                 raise RuntimeError("this call belongs to the parent of this forked process")
             sent_at[node] = now()
-            copies[node] = self._channels.send(
-                node, prefixes[node] + path, call.request(), until - now()
-            )
+            copies[node] = self._channels.send(node, path, call.request(), until - now())
             copies[node].add_done_callback(lambda _: finished.put(node))
             self._channels.keep_thread(node, copies[node])
 
@@ -317,15 +322,13 @@ class Nodes:
                     if waits_for_budget:
                         send_at = now()
                     continue
-                reply = _reply(copies.pop(node), has_folder=bool(prefixes[node]))
+                reply = _reply(copies.pop(node), has_folder=bool(folder))
                 if objection := self._objection(path, reply):
                     reply = _Reply(_Kind.OTHER_LEDGER, message=objection)
-                if reply.kind is _Kind.OLD:
-                    prefixes[node] = ""
-                    send(node)
-                    continue
                 # A node answers GetStatus by itself, even if its cluster is down.
-                if reply.kind in (_Kind.ANSWERED, _Kind.REFUSED) and call.method != "GetStatus":
+                if call.method == "GetStatus":
+                    reply = _check_release(reply)
+                elif reply.kind in (_Kind.ANSWERED, _Kind.REFUSED):
                     traffic.budget.note_answer(node, sent_at[node])
                 if wait and reply.is_full and reply.reason == "NOT_APPLIED":
                     wait.copies_refused += 1
@@ -346,9 +349,8 @@ class Nodes:
         ledger = self._channels.ledger
         if reply.ledger:
             return ledger.objection(path, reply.ledger)
-        is_old = reply.reason == "UNIMPLEMENTED" and reply.kind is not _Kind.FOREIGN
-        if ledger.is_setting and (is_old or reply.kind is _Kind.ANSWERED):
-            return "this node does not name its ledger: upgrade it to version 0.7"
+        if ledger.is_setting and reply.kind is _Kind.ANSWERED:
+            return "the answer names no ledger: a proxy may have removed its metadata"
         return ""
 
 
@@ -375,6 +377,21 @@ def _status_call(stop: Flag) -> _Call:
     return _Call("GetStatus", lambda: b"", stop, has_free_copies=True)
 
 
+def _check_release(reply: _Reply) -> _Reply:
+    """Lets an answer to GetStatus count only if the node's cluster is new enough."""
+    if reply.kind is not _Kind.ANSWERED:
+        return reply
+    status = response_class("GetStatus").FromString(reply.response)
+    if status.release < _RELEASE_MIN:
+        return _Reply(_Kind.DENIED, "UNIMPLEMENTED", f"a node runs version {status.version}")
+    if not status.ledger_id:
+        return _Reply(_Kind.BUSY, message="this node has no ledger yet")
+    if status.release_in_use < _RELEASE_MIN:
+        why = "the upgrade is not finished: start every member with version 0.8 or later"
+        return _Reply(_Kind.BUSY, message=why)
+    return reply
+
+
 def _refusal(reply: _Reply) -> Refused:
     refusal = _REFUSALS.get(reply.reason, Refused)(reply.reason, reply.message)
     if (state := error_detail(reply.details, "ChargeState")) is not None:
@@ -391,17 +408,12 @@ def _is_of_no_use(last: _Reply | None) -> bool:
     return last is not None and last.kind is not _Kind.BUSY and now() - last.at < _SILENT_AFTER_S
 
 
-def _raise_denial(method: str, replies: dict[int, _Reply]) -> None:
+def _raise_denial(replies: dict[int, _Reply]) -> None:
     if denied := _nodes_with(_Kind.DENIED, replies):
         reason, message = replies[denied[0]].reason, replies[denied[0]].message
-        if reason == "UNIMPLEMENTED" and SERVICES.get(method) in _OWN_SERVICES:
-            raise needs_upgrade(method)
+        if reason == "UNIMPLEMENTED":
+            message = f"{_NEEDS_UPGRADE} ({message})"
         raise Refused(reason, message)
-
-
-def needs_upgrade(feature: str) -> Refused:
-    message = "works once the upgrade of the cluster is finished: a node runs an older release"
-    return Refused("UNIMPLEMENTED", f"{feature} {message}")
 
 
 def _reply(copy: Any, has_folder: bool) -> _Reply:
@@ -418,23 +430,16 @@ def _reply(copy: Any, has_folder: bool) -> _Reply:
             ledger=metadata.get(METADATA, ""),
         )
     code = status.name
-    message = copy.details()
+    message = copy.details() or code
     metadata = dict(copy.trailing_metadata() or ())
     details = metadata.get("grpc-status-details-bin", b"")
     reason = error_reason(details)
     if reason:
         kind = _Kind.BUSY if reason in _REASONS_TO_REPEAT else _Kind.REFUSED
-    elif (
-        has_folder
-        and code in ("FAILED_PRECONDITION", "UNIMPLEMENTED")
-        and _UNKNOWN_METHOD not in message
-    ):
-        # A node that checks folders says why it refuses one.
-        kind = _Kind.FOREIGN if message else _Kind.OLD
+    elif has_folder and (code == "FAILED_PRECONDITION" or _UNKNOWN_FOLDER in message):
+        kind = _Kind.FOREIGN
     else:
         kind = _Kind.DENIED if code in DENIALS else _Kind.DOWN
     ledger = metadata.get(METADATA, "")
     is_full = status is grpc.StatusCode.RESOURCE_EXHAUSTED
-    return _Reply(
-        kind, reason or code, message or code, ledger=ledger, details=details, is_full=is_full
-    )
+    return _Reply(kind, reason or code, message, ledger=ledger, details=details, is_full=is_full)

@@ -6,10 +6,10 @@ import math
 import numbers
 import time
 from collections.abc import Callable
-from dataclasses import KW_ONLY, InitVar, dataclass
+from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime, timedelta
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 from ._runtime import now
 from ._values import checked_flag, checked_id, checked_seconds
@@ -22,8 +22,6 @@ _FLOAT_EXACT_MAX = 2**53
 # The ledger keeps no more of any text, and a node refuses a huge request.
 _TEXT_LENGTH_MAX = 1024
 _WAIT_S_MAX = 31 * 24 * 3600
-# When to call again if the cluster is older than 0.8, and names no time.
-_CALL_AGAIN_IN_S = 10.0
 
 _log = logging.getLogger("billingd")
 
@@ -184,28 +182,14 @@ class ChargeState:
     due_minor: int
     """OTHER_AMOUNT: what is due."""
     _: KW_ONLY
-    if TYPE_CHECKING:
-        reference: str = ""
-        """The reference of `key`."""
-        total_minor: int = 0
-        """The recorded total, if the invoice has a version, and in `Refused.state`. With PAID, it
-        may be more than was paid. Only a person can then make the difference due."""
-        _call_again_in: float = 0
-        _needs_person: bool = False
-    else:
-        # Not fields, because programs unpack `astuple(state)` into seven variables.
-        reference: InitVar[str] = ""
-        total_minor: InitVar[int] = 0
-        _call_again_in: InitVar[float] = 0
-        _needs_person: InitVar[bool] = False
-
-        def __post_init__(
-            self, reference: str, total_minor: int, call_again_in: float, needs_person: bool
-        ) -> None:
-            object.__setattr__(self, "reference", reference)
-            object.__setattr__(self, "total_minor", total_minor)
-            object.__setattr__(self, "_call_again_in", call_again_in)
-            object.__setattr__(self, "_needs_person", needs_person)
+    reference: str = ""
+    """The reference of `key`."""
+    total_minor: int = 0
+    """The recorded total, if the invoice has a version, and in `Refused.state`. With PAID, it may be
+    more than was paid. Only a person can then make the difference due."""
+    # `ChargeResult` shows these two. The defaults are for a state that an application's test builds.
+    _call_again_in: float = field(default=10, repr=False, compare=False)
+    _needs_person: bool = field(default=False, repr=False, compare=False)
 
 
 @dataclass(frozen=True)
@@ -227,12 +211,12 @@ class ChargeResult:
         invoice is paid or cancelled."""
         if self.state.reason in (ChargeReason.PAID, ChargeReason.CANCELLED):
             return None
-        return self.state._call_again_in or _CALL_AGAIN_IN_S
+        return self.state._call_again_in
 
     @property
     def needs_person(self) -> bool:
         """Whether the invoice is listed for a person. A paid invoice can be listed too."""
-        return self.state._needs_person or self.state.reason is ChargeReason.NEEDS_PERSON
+        return self.state._needs_person
 
 
 _REASONS = {reason.value: reason for reason in ChargeReason}

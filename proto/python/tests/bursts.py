@@ -35,8 +35,8 @@ class FullNode(BrokenCall):
         return grpc.StatusCode.RESOURCE_EXHAUSTED
 
     def trailing_metadata(self) -> Any:
-        info = CLASSES["ErrorInfo"](reason="NOT_APPLIED")
-        status = CLASSES["Status"]()
+        info = CLASSES["google.rpc.ErrorInfo"](reason="NOT_APPLIED")
+        status = CLASSES["google.rpc.Status"]()
         status.details.add(
             type_url="type.googleapis.com/google.rpc.ErrorInfo", value=info.SerializeToString()
         )
@@ -237,25 +237,6 @@ class Lanes(Bursts):
             self.assertLess(now() - started, 2 * 4)
         self.assertEqual(errors, {Unavailable: CROWD})
         self.assertEqual(len(self.invoices_asked()), BEGINS_OPEN_MAX)
-
-    def test_a_begin_that_is_taken_back_holds_no_place_of_a_report(self) -> None:
-        self.client._timeout = 1
-        lanes = self.client._nodes.lanes
-        reports_open: list[int] = []
-
-        def lose_until_given_back(deliver: Deliver) -> Any:
-            if not given_back:
-                return BrokenCall()
-            reports_open.append(len(lanes.of("Finish")._open))
-            return deliver()
-
-        with (
-            network(self.client, "GiveBack", at_first()) as given_back,
-            network(self.client, "Begin", lose_until_given_back),
-        ):
-            self.assertRaises(Unavailable, self.charge)
-            self.assertTrue(self.client.drain(PATIENCE))
-        self.assertEqual(set(reports_open), {0})
 
     def test_a_stop_ends_the_wait(self) -> None:
         self.fill_the_lane()

@@ -9,7 +9,6 @@ from functools import partial
 from typing import Any
 
 import billingd
-import grpc
 from billingd import Charged, ChargeReason, Declined, NotSent, Permission, Unknown
 from charging import (
     BrokenCall,
@@ -25,7 +24,7 @@ from charging import (
     wait_for,
     wait_until_free,
 )
-from support import ENDPOINTS, PATIENCE, billingctl, force_release, wait_until
+from support import ENDPOINTS, billingctl, force_release, wait_until
 
 
 class Outcomes(Charging):
@@ -142,14 +141,6 @@ class Refusals(Charging):
                 with self.subTest(arguments):
                     self.assertRaises((TypeError, ValueError), self.charge, **arguments)
         self.assertFalse(begins)
-
-    def test_a_node_without_the_service_needs_the_upgrade(self) -> None:
-        server = grpc.server(self.enterContext(ThreadPoolExecutor(1)))
-        port = server.add_insecure_port("127.0.0.1:0")
-        server.start()
-        self.addCleanup(server.stop, None)
-        self.client = self.enterContext(billingd.Client(f"127.0.0.1:{port}", timeout=PATIENCE))
-        self.assertRaisesRegex(billingd.Refused, "upgrade of the cluster", self.charge)
 
 
 class Leases(Charging):

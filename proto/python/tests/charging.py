@@ -9,7 +9,7 @@ from unittest import mock
 
 import billingd
 import grpc
-from billingd._messages import CLASSES
+from billingd._messages import request_class
 from support import ENDPOINTS, PATIENCE, billingctl, wait_until
 
 DEBT: dict[str, Any] = {"total_minor": 4900, "currency": "EUR", "customer_id": "cus_42"}
@@ -118,7 +118,7 @@ def network(
 
         if not path.endswith(f"/{method}"):
             return send(node, path, request, timeout)
-        requests.append(CLASSES[f"{method}Request"].FromString(request))
+        requests.append(request_class(method).FromString(request))
         return carry(deliver)
 
     with mock.patch.object(channels, "send", send_copy):

@@ -6,11 +6,10 @@ import unittest
 import uuid
 from datetime import UTC, datetime, timedelta
 from typing import Any
-from unittest import mock
 
 import billingd
 from billingd import Charged, ChargeReason, Failed, Pending, Refunded, Returned, Reversed, Unknown
-from charging import DEBT, Charging, at_first, is_listed, network, returning, state_of
+from charging import DEBT, Charging, is_listed, returning, state_of
 from support import PATIENCE, manuals_call, wait_until
 
 
@@ -79,15 +78,6 @@ class Reversals(LaterNews):
         asyncio.run(self.other.report_payment_async(self.name, self.won))
         self.assertTrue(is_listed(self.name))
 
-    def test_a_node_that_knows_no_reversals_fails_the_call(self) -> None:
-        self.pay()
-        # Such a node skips the unknown field, and so sees a request without a status.
-        with (
-            mock.patch("billingd._news._status_to_wire", return_value={}),
-            self.assertRaisesRegex(billingd.Refused, "Reversed works once the upgrade"),
-        ):
-            self.report(self.won, 1)
-
 
 class KeptNews(LaterNews):
     def test_a_debit_from_the_checkout_stops_the_first_charge(self) -> None:
@@ -110,11 +100,8 @@ class KeptNews(LaterNews):
 class LookUps(LaterNews):
     def test_a_found_return_ends_the_attempt_and_needs_a_person(self) -> None:
         self.lose_outcome(in_flight=60, sends_reference=True)
-        # A node of version 0.7 takes a return only as news.
-        with network(self.client, "ReportPayment", at_first()) as reports:
-            look_up = returning(self.chargeback)
-            result = self.charge(look_up=look_up, in_flight=60, sends_reference=True)
-        self.assertTrue(reports)
+        look_up = returning(self.chargeback)
+        result = self.charge(look_up=look_up, in_flight=60, sends_reference=True)
         self.assertIs(result.state.reason, ChargeReason.NEEDS_PERSON)
         self.assertEqual(self.client.get_own_invoice(self.name).returned_minor, 4900)
         self.assertFalse(self.provider.payments)

@@ -50,7 +50,6 @@ class Versions(Charging):
         self.assertTrue(is_listed(self.name))
         self.assertTrue(self.client.get_own_invoice(self.name).needs_person)
         self.assertEqual(self.amounts(), [4900])
-        self.assertEqual(len(dataclasses.astuple(state)), 7)
 
     def test_a_lower_total_after_the_payment_is_the_sum_to_refund(self) -> None:
         payment_id = self.charge(version=1, customer_id=self.name).state.payment_id
@@ -58,8 +57,7 @@ class Versions(Charging):
         self.assertTrue(self.charge(total_minor=4000, version=2, customer_id=self.name).is_paid)
         invoice = self.client.get_own_invoice(self.name)
         self.assertEqual((invoice.to_refund_minor, invoice.needs_person), (900, True))
-        self.assertEqual(pickle.loads(pickle.dumps(invoice)).to_refund_minor, 900)
-        self.assertEqual(len(dataclasses.astuple(invoice)), 12)
+        self.assertEqual(dataclasses.asdict(invoice)["to_refund_minor"], 900)
         refund = billingd.Refunded(payment_id, refund_id=f"re-{self.name}", amount_minor=900)
         self.client.report_payment(self.name, refund, at=datetime.now(UTC))
         invoice = self.client.get_own_invoice(self.name)

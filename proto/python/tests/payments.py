@@ -1,8 +1,6 @@
 """Payments that take time, come back or get lost: `Pending`, look-ups, news and the reference."""
 
 import asyncio
-import dataclasses
-import pickle
 import re
 import time
 import unittest
@@ -29,11 +27,9 @@ from billingd import (
     Returned,
     Unknown,
 )
-from billingd._messages import CLASSES
 from charging import (
     DEBT,
     Charging,
-    Deliver,
     at_first,
     is_listed,
     lose_reply,
@@ -345,19 +341,6 @@ class Keys(Payments):
         look_up = raising(AssertionError("ran"))
         self.assertIsNone(self.charge(keys_honoured=DAY, look_up=look_up, in_flight=1).outcome)
 
-    def test_a_node_that_ignores_the_setting_leads_to_no_request(self) -> None:
-        def drop_reference(deliver: Deliver) -> Any:
-            call = deliver()
-            response = CLASSES["BeginResponse"].FromString(call.result())
-            response.permission.ClearField("reference")
-            call.result = response.SerializeToString
-            return call
-
-        with network(self.client, "Begin", drop_reference):
-            self.assertRaisesRegex(billingd.Refused, "upgrade", self.charge, sends_reference=True)
-        self.assertFalse(self.provider.payments)
-        self.assert_is_refused(ChargeReason.NOT_BEFORE)
-
     def test_a_library_that_raises_only_its_last_error_gets_the_same_key_again(self) -> None:
         def charges_and_cannot_connect(permission: Permission) -> NotSent:
             self.provider.charge(permission)
@@ -490,17 +473,6 @@ class Guide(unittest.TestCase):
         self.assertEqual(self.program["status_of"](payment), Pending("PM-retried"))
         final = self.program["status_of"](payment | {"will_retry": False})
         self.assertEqual(final, Failed("PM-retried", "funds"))
-
-
-class States(unittest.TestCase):
-    def test_a_state_is_built_and_unpacked_as_in_0_6(self) -> None:
-        fields = (ChargeReason.PAID, "paid", 0.0, "", "", "PM", 0)
-        state = ChargeState(*fields, reference="R")
-        self.assertEqual(dataclasses.astuple(state), fields)
-        self.assertEqual(ChargeState(**dataclasses.asdict(state)), ChargeState(*fields))
-        self.assertEqual(ChargeState(*fields).reference, "")
-        self.assertEqual(dataclasses.replace(state, wait=1).reference, "R")
-        self.assertEqual(pickle.loads(pickle.dumps(state)).reference, "R")
 
 
 unittest.main()

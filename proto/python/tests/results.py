@@ -1,15 +1,12 @@
 """`Failed` from `send`, and what a result says about the next call and about a person."""
 
 import asyncio
-import dataclasses
 import unittest
 from datetime import timedelta
 from typing import Any
 
 from billingd import (
     ChargeReason,
-    ChargeResult,
-    ChargeState,
     Declined,
     Failed,
     NotSent,
@@ -97,15 +94,6 @@ class NextCall(Charging):
     def test_a_cancelled_invoice_has_no_time(self) -> None:
         self.client.cancel_own_invoice(self.name)
         self.assertIsNone(self.charge().call_again_in)
-
-    def test_a_result_without_the_new_fields_is_built_as_before_and_has_defaults(self) -> None:
-        for reason in ChargeReason:
-            result = ChargeResult(None, ChargeState(reason, "", 0, "", "", "", 0))
-            self.assertEqual(dataclasses.astuple(result), (None, (reason, "", 0, "", "", "", 0)))
-            is_closed = reason in (ChargeReason.PAID, ChargeReason.CANCELLED)
-            self.assertEqual(result.call_again_in, None if is_closed else 10)
-            self.assertIs(result.needs_person, reason is ChargeReason.NEEDS_PERSON)
-        self.assertEqual(ChargeResult.__match_args__, ("outcome", "state"))
 
 
 unittest.main()

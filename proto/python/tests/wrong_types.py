@@ -49,6 +49,7 @@ class Arguments(Charging):
         """The bytes of the call's first request, with a fixed id."""
         with (
             mock.patch.object(Channels, "send", side_effect=Sent) as send,
+            mock.patch("billingd._nodes.Nodes._choose_cluster", return_value="folder"),
             mock.patch("os.urandom", bytes),
             mock.patch("billingd._charge.Charge._take_back"),
         ):

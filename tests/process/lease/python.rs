@@ -130,6 +130,12 @@ async fn a_failure_is_a_decline_and_a_result_says_when_to_call_again() -> Result
 
 #[tokio::test]
 #[ignore = "needs Python"]
+async fn the_client_uses_no_cluster_before_release_8() -> Result<()> {
+    passes_with_one_node("old_nodes.py").await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
 async fn a_run_of_charges_reuses_its_threads() -> Result<()> {
     passes_with_one_node("reused_threads.py").await
 }
