@@ -45,7 +45,8 @@ export interface CallOptions {
   signal?: AbortSignal | undefined;
 }
 
-export interface ChargeOptions {
+/** The options of `chargeOnce`. */
+export interface ChargeRequest {
   /** The whole invoice. */
   totalMinor: Amount;
   /** The ISO 4217 code. */
@@ -53,14 +54,15 @@ export interface ChargeOptions {
   customerId: Id;
   /**
    * Sends one request to the provider, with retries and redirects off. An error or any other value
-   * than an outcome means unknown. When it ends, no work that it has started may still send.
+   * than these means unknown. When it ends, no work that it has started may still send.
    */
-  send: (permission: Permission) => Outcome | PromiseLike<Outcome>;
+  send: (permission: Permission) => Outcome | Failed | PromiseLike<Outcome | Failed>;
   /**
    * Asks the provider about an earlier attempt that is pending or unknown, at most once in a call.
+   * Read all its payments, from all pages: a success wins, then a running one, and then a failure.
    * An error or any other value changes nothing. If the answer frees the invoice, `send` follows.
    */
-  lookUp?: ((attempt: LookUp) => LookUpOutcome | PromiseLike<LookUpOutcome>) | undefined;
+  lookUp?: ((attempt: LookUp) => LookUpAnswer | PromiseLike<LookUpAnswer>) | undefined;
   /**
    * The longest time from sending until the provider's search shows the payment. Required with
    * `lookUp`, because a search can lag by 36 hours. Default: 300,000.
@@ -96,21 +98,6 @@ export interface ChargeOptions {
   signal?: AbortSignal | undefined;
 }
 
-/** The options of `chargeOnce`, with a `send` and a `lookUp` that have further results. */
-export interface ChargeRequest extends Omit<ChargeOptions, "send" | "lookUp"> {
-  /**
-   * Sends one request to the provider, with retries and redirects off. An error or any other value
-   * than these means unknown. When it ends, no work that it has started may still send.
-   */
-  send: (permission: Permission) => Outcome | Failed | PromiseLike<Outcome | Failed>;
-  /**
-   * Asks the provider about an earlier attempt that is pending or unknown, at most once in a call.
-   * Read all its payments, from all pages: a success wins, then a running one, and then a failure.
-   * An error or any other value changes nothing. If the answer frees the invoice, `send` follows.
-   */
-  lookUp?: ((attempt: LookUp) => LookUpAnswer | PromiseLike<LookUpAnswer>) | undefined;
-}
-
 export interface NewsOptions extends CallOptions {
   /** The reference or key that the provider shows. With it, news settles an unknown outcome. */
   reference?: string | undefined;
@@ -121,7 +108,7 @@ export interface NewsOptions extends CallOptions {
   at?: Date | undefined;
   /**
    * If the provider shows only a day: its first and its last millisecond. Other news of that day
-   * may then be earlier or later. `at` must lie in that day. A node of version 0.7 refuses it.
+   * may then be earlier or later. `at` must lie in that day.
    */
   day?: { first: Date; last: Date } | undefined;
 }
@@ -177,15 +164,11 @@ export class Client {
    * `NotReported` after it, and with any error of `send` or `lookUp`.
    */
   chargeOnce(invoiceId: Id, options: ChargeRequest): Promise<ChargeResult>;
-  /** The same call, for subclasses and mocks that expect only the results of `ChargeOptions`. */
-  chargeOnce(invoiceId: Id, options: ChargeOptions): Promise<ChargeResult>;
   /**
    * Records what a webhook says. Any process may send it, twice, late and in any order, also before
    * the invoice's first charge. After an error, let the provider repeat its webhook.
    */
   reportPayment(invoiceId: Id, news: PaymentEvent, options?: NewsOptions): Promise<ChargeState>;
-  /** The same call, for subclasses and mocks that expect no `Reversed`. */
-  reportPayment(invoiceId: Id, news: PaymentNews, options?: NewsOptions): Promise<ChargeState>;
   /** Records a payment that you have found at the provider for the attempt with this key. */
   reportCharged(
     key: string,
@@ -287,13 +270,9 @@ export type PaymentStatus = Charged | Pending | Failed;
 /** How an attempt has ended. The audit log keeps codes and details, so put no secrets in them. */
 export type Outcome = Charged | Pending | Declined | NotSent | Unknown;
 /** What `lookUp` returns. */
-export type LookUpAnswer = LookUpOutcome | Returned | Refunded;
-/** An answer of `lookUp` without money that has gone back. */
-export type LookUpOutcome = Charged | Pending | Failed | NoPayment;
+export type LookUpAnswer = PaymentStatus | Returned | Refunded | NoPayment;
 /** What a webhook says. */
-export type PaymentEvent = PaymentNews | Reversed;
-/** What a webhook says, except for a reversal. */
-export type PaymentNews = Charged | Pending | Failed | Returned | Refunded;
+export type PaymentEvent = PaymentStatus | Returned | Refunded | Reversed;
 
 /** The provider has taken the money. */
 export function Charged(paymentId?: Id, options?: Pick<Charged, "amountMinor">): Charged;
@@ -383,7 +362,7 @@ export interface Refunded {
 
 /**
  * A return or a refund is undone: the dispute is won, or the refund has failed. Report both with
- * `at`, or a person must say which is newer. A node of version 0.7 refuses it.
+ * `at`, or a person must say which is newer.
  */
 export function Reversed(paymentId: Id, reversedId: Id): Reversed;
 export interface Reversed {
@@ -473,10 +452,10 @@ export interface OwnInvoice {
   readonly needsPerson: boolean;
   /**
    * What the customer has paid too much. It is zero during any question, open dispute or running
-   * payment, for an excess of recorded transfers alone, and before version 0.8. billingd does not
-   * make a refund happen only once: the sum stays until you report it.
+   * payment, and for an excess of recorded transfers alone. billingd does not make a refund happen
+   * only once: the sum stays until you report it.
    *
-   * The client always sets this. It is not enumerable, so a spread and `JSON.stringify` omit it.
+   * The client always sets this. It is optional only for invoices that your own tests build.
    */
   readonly toRefundMinor?: number;
 }

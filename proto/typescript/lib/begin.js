@@ -15,24 +15,18 @@ const REISSUES_MAX = 3;
 const GIVE_BACK_FOR_MS = 30_000;
 // How long a failed or aborted call waits for that. The rest goes on in the background.
 const GIVE_BACK_WAIT_MS = 1000;
-// This is how a node of version 0.7 refuses a provider's name.
-const UNKNOWN_PROVIDER = "INVALID_ARGUMENT: unknown field `provider`";
+// With these reasons, a node has turned the request away before it reached the ledger.
+const DENIALS = ["UNAUTHENTICATED", "PERMISSION_DENIED", "UNIMPLEMENTED"];
 
 /**
  * Returns the permission or the refusal, and when its request left.
  * @param {Charge} charge
  */
 async function begin(charge) {
-  let provider = charge.provider;
   for (let reissues = 0; ; reissues += 1) {
     try {
-      return await beginOnce({ ...charge, provider });
+      return await beginOnce(charge);
     } catch (error) {
-      if (provider && error instanceof Refused && error.message.startsWith(UNKNOWN_PROVIDER)) {
-        // Such a node notices no outage. Charges must still go on during an upgrade.
-        provider = undefined;
-        continue;
-      }
       const isUsedUp = isRefusal(error, "LEASE_ENDED") && !charge.lease;
       if (!isUsedUp || reissues >= REISSUES_MAX) throw error;
     }
@@ -78,8 +72,7 @@ async function beginOnce(charge) {
     const freed = mayHideOne && (await giveBack(charge, fields.request_id, nodes.timeoutMs));
     return { refusal: freed || body.state };
   } catch (error) {
-    const isAnswer =
-      error instanceof Refused && !isRefusal(error, "UNAUTHENTICATED", "PERMISSION_DENIED");
+    const isAnswer = error instanceof Refused && !isRefusal(error, ...DENIALS);
     if (isAnswer && mayBeApplied() > 1) {
       const freed = await giveBack(charge, fields.request_id, nodes.timeoutMs);
       if (freed) return { refusal: freed };

@@ -5,7 +5,7 @@
 const { Attempt } = require("./attempt.js");
 const { begin } = require("./begin.js");
 const { typeName } = require("./check.js");
-const { answerFields, hasKind, newsFields } = require("./reports.js");
+const { answerFields } = require("./reports.js");
 const { resultOf } = require("./responses.js");
 
 /** @import * as api from "../index.js" */
@@ -47,11 +47,6 @@ async function attempt(charge) {
 async function lookUp(charge, asked) {
   const { nodes, signal, warn } = charge;
   const found = await charge.lookUp?.(question(asked, charge.sendsReference));
-  if (hasKind(found, "returned", "refunded")) {
-    // Money that has gone back needs no ticket, and every release takes it as news.
-    const news = { invoice_id: charge.invoiceId, reference: asked.key, ...newsFields(found) };
-    return (await nodes.call("charges/report-payment", news, { signal })).body.state;
-  }
   const answer = answerFields(found, charge.amountMinor ?? charge.totalMinor, warn);
   if (!answer) {
     warn(`the look-up of attempt ${asked.key} has returned no answer, but ${typeName(found)}`);

@@ -40,8 +40,10 @@ async function findLedger(transport, timeoutMs) {
     await pause(ASK_AGAIN_MS);
   } while (performance.now() < until);
   const answers = endpoints.map((endpoint) => {
-    const { ledger, summary = "no answer" } = replies.get(endpoint) ?? {};
-    return `${endpoint}: ${ledger ? `has the ledger ${ledger}` : `names no ledger: ${summary}`}`;
+    const { ledger, status, summary = "no answer" } = replies.get(endpoint) ?? {};
+    if (ledger) return `${endpoint}: has the ledger ${ledger}`;
+    const hint = status ? " (is it a node of version 0.8 or later?)" : "";
+    return `${endpoint}: names no ledger${hint}: ${summary}`;
   });
   throw new Unavailable(answers.join("; "));
 }

@@ -26,12 +26,13 @@ const { now, waitFor } = require("./time.js");
  * @property {number} [waitMs] How long the request asks a node to wait before it answers.
  * @property {boolean} [isGet] The fields are the query of a GET, with what is left of `waitMs`.
  *   Such a call changes nothing, so `close` ends it.
- * @property {boolean} [outlastsDenial] Go on after 401 and 403, since new credentials may arrive.
+ * @property {boolean} [outlastsDenial] Go on after a denial, since new credentials may arrive.
  * @property {Copies} [copies] Counts the copies of a Begin, and marks all but the first as repeats.
  */
 /** @typedef {{ sent: number, notApplied: number }} Copies */
 /**
- * An answer or a refusal is the cluster's. A denial is one node's, whose tokens may be outdated.
+ * An answer or a refusal is the cluster's. A denial is one node's, which may have outdated tokens or
+ * lack the route.
  * @typedef {"answered" | "refused" | "denied" | "foreign" | "busy" | "down"} Kind
  */
 /** @typedef {Reply & { kind: Kind, sentAt: Instant }} SortedReply */
@@ -48,14 +49,12 @@ const FULL_NODE_TIMEOUTS_MAX = 6;
 
 /**
  * @param {Reply} reply
- * @param {string} route
  * @param {string} ledger
  * @returns {Kind}
  */
-function kindOf({ status, body, ledger: answeredBy }, route, ledger) {
+function kindOf({ status, body, ledger: answeredBy }, ledger) {
   if (status === 429 || status >= 500) return "busy";
-  // A node of version 0.7 has no events, but another node may be upgraded already.
-  if (status === 404 && route === "events") return "denied";
+  if (status === 404) return "denied";
   if (!body) return "down";
   if (status === 401 || status === 403) return "denied";
   if (status === 421 || answeredBy !== ledger) return "foreign";
@@ -66,14 +65,19 @@ function kindOf({ status, body, ledger: answeredBy }, route, ledger) {
 /** @param {SortedReply | undefined} reply */
 function explain(reply) {
   if (reply?.kind !== "foreign" || reply.status === 421) return reply?.summary ?? "no answer";
-  return reply.ledger ? `has the ledger ${reply.ledger}` : "names no ledger: upgrade it to 0.7";
+  return reply.ledger ? `has the ledger ${reply.ledger}` : "names no ledger";
 }
 
 class Nodes {
   #transport;
+  #ledgerSetting;
+  /**
+   * The ledger's name, once its cluster has passed the check.
+   * @type {string | undefined}
+   */
   #ledger;
   /** @type {Promise<string> | undefined} */
-  #search;
+  #check;
   /** The endpoints, beginning with the one that has answered last. */
   #order;
   /** @type {Map<string, Semaphore>} */
@@ -89,7 +93,7 @@ class Nodes {
    */
   constructor(transport, ledger, timeoutMs) {
     this.#transport = transport;
-    this.#ledger = ledger;
+    this.#ledgerSetting = ledger;
     this.#order = transport.endpoints;
     this.timeoutMs = timeoutMs;
   }
@@ -116,7 +120,7 @@ class Nodes {
         ? startedAt + waitMs + timeoutMs
         : Math.max(startedAt, this.#budget.lastAnswerAt) + timeoutMs;
     signal?.throwIfAborted();
-    this.#ledger ??= await this.#findLedger(options);
+    this.#ledger ??= await this.#awaitCheck(options);
     // A wait for a lease would keep its permit for minutes. The nodes limit those requests.
     const lane = waitMs > 0 ? undefined : this.#laneOf(options.lane ?? route);
     const hasTurn = !lane || (await lane.acquire(deadline, signal, stop));
@@ -134,17 +138,31 @@ class Nodes {
     }
   }
 
-  /** @param {CallOptions} options */
-  async #findLedger({ signal, stop }) {
-    this.#search ??= findLedger(this.#transport, this.timeoutMs).catch((error) => {
-      this.#search = undefined;
+  /**
+   * The first calls share one check. After a failed one, the next call checks again.
+   * @param {CallOptions} options
+   */
+  async #awaitCheck({ signal, stop }) {
+    this.#check ??= this.#checkCluster().catch((error) => {
+      this.#check = undefined;
       throw error;
     });
-    const search = this.#search;
-    await waitFor(search, Infinity, signal, stop);
+    const check = this.#check;
+    await waitFor(check, Infinity, signal, stop);
     signal?.throwIfAborted();
     stop?.throwIfAborted();
-    return search;
+    return check;
+  }
+
+  /**
+   * Returns the ledger, and rejects if its nodes are older than version 0.8. No route names a
+   * version, but those nodes have no events.
+   */
+  async #checkCluster() {
+    const ledger = this.#ledgerSetting ?? (await findLedger(this.#transport, this.timeoutMs));
+    const until = performance.now() + this.timeoutMs;
+    await this.#firstAnswer("events", { after: "now" }, ledger, () => until, { isGet: true });
+    return ledger;
   }
 
   /** @param {string} name */
@@ -223,7 +241,7 @@ class Nodes {
       if (copies) copies.sent += 1;
       const sentAt = now();
       const reply = await exchange(`${request.endpoint}/v1/${route}`, copy);
-      const kind = kindOf(reply, route, ledger);
+      const kind = kindOf(reply, ledger);
       const isTurnedAway = reply.isUnsent || kind === "denied" || reply.status === 421;
       if (copies && (isTurnedAway || reply.isFull)) copies.notApplied += 1;
       // A call that a full node has turned away still waits for its turn.

@@ -108,7 +108,7 @@ function reportOf(outcome, askedMinor, warn) {
  * @param {Warn} warn
  */
 function answerFields(found, askedMinor, warn) {
-  if (hasKind(found, "failed", "no_payment")) {
+  if (hasKind(found, "failed", "returned", "refunded", "no_payment")) {
     const { kind, ...fields } = found;
     return { answer: kind, ...renamed(check.options(fields, FIELDS[kind])) };
   }

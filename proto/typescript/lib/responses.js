@@ -20,12 +20,13 @@ const REASONS = [
   "outdated",
 ];
 
-// Nodes of version 0.7 do not say when to call again.
+// An unpaid invoice always gets a time, because an application takes none for "finished". A node of
+// version 0.8 sends none while it waits for older members, and no route shows that beforehand.
 const CALL_AGAIN_IN_MS_DEFAULT = 10_000;
 
-// This is how a node of version 0.7 refuses a reversal.
-const UNKNOWN_REVERSAL = "unknown variant `reversed`";
-const NEEDS_UPGRADE = "works once the upgrade of the cluster is finished: a node runs version 0.7";
+const NEEDS_UPGRADE =
+  "the cluster is too old for this call, and has changed nothing: upgrade all its nodes. " +
+  "This client needs version 0.8 or later";
 
 /** The HTTP codes for which the gRPC clients have another name. */
 const REFUSAL_REASONS = new Map([
@@ -73,7 +74,7 @@ function resultOf(outcome, state) {
  * @returns {api.OwnInvoice}
  */
 function invoiceOf(invoice) {
-  const fields = {
+  return {
     invoiceId: invoice.invoice_id,
     state: stateOf(invoice.state),
     totalMinor: invoice.total_minor,
@@ -86,9 +87,8 @@ function invoiceOf(invoice) {
     returnedMinor: invoice.returned_minor,
     dueMinor: invoice.due_minor,
     needsPerson: invoice.needs_person,
+    toRefundMinor: invoice.to_refund_minor,
   };
-  // Not enumerable, because programs for version 0.7 compare or store the whole object.
-  return Object.defineProperty(fields, "toRefundMinor", { value: invoice.to_refund_minor ?? 0 });
 }
 
 /**
@@ -97,12 +97,7 @@ function invoiceOf(invoice) {
  */
 function refusalOf(route, { status, body = {}, summary }) {
   const { code = "refused", state } = body;
-  if (route === "charges/report-payment" && summary.startsWith(UNKNOWN_REVERSAL)) {
-    return new Refused("UNIMPLEMENTED", `Reversed ${NEEDS_UPGRADE}`);
-  }
-  if (route === "events" && status === 404) {
-    return new Refused("UNIMPLEMENTED", `readEvents ${NEEDS_UPGRADE}`);
-  }
+  if (status === 404) return new Refused("UNIMPLEMENTED", `${NEEDS_UPGRADE} (no /v1/${route})`);
   if (code === "cursor_gone") return new CursorGone("CURSOR_GONE", summary);
   // This route has no code of its own for an unknown invoice.
   const isNotFound = route === "charges/get-own-invoice" && code === "refused";

@@ -7,8 +7,7 @@ const { COPY_AFTER_SILENCE_MS } = require("./copies.js");
 
 const NEXT_NODE_AFTER_FAILURE_MS = 50;
 const SAME_NODE_AFTER_FAILURE_MS = 200;
-// Nodes of version 0.7 also say `Retry-After` during an election. So the pause begins below the
-// usual one, and exceeds it only after the time that an election takes.
+// The pause for a full node begins below the usual one, so a short burst delays no call further.
 const BACK_OFF_MS_FIRST = 50;
 const BACK_OFF_MS_MAX = 2000;
 

@@ -40,7 +40,7 @@ export interface Invoice {
   returned_minor: number;
   due_minor: number;
   needs_person: boolean;
-  to_refund_minor?: number;
+  to_refund_minor: number;
 }
 
 export interface EventEntry {
@@ -54,7 +54,6 @@ export interface EventEntry {
 export interface EventInvoice extends Omit<Invoice, "invoice_id" | "state"> {
   status: string;
   owed_minor: number;
-  to_refund_minor: number;
   person_reason: string | null;
   entries: EventEntry[];
 }

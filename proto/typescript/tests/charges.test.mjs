@@ -26,7 +26,7 @@ const client = connect(node.endpoint);
 
 /**
  * @param {string} id
- * @param {Partial<import("billingd").ChargeOptions>} [options]
+ * @param {Partial<import("billingd").ChargeRequest>} [options]
  */
 const charge = (id, options, by = client) =>
   by.chargeOnce(id, { ...DEBT, send: mustNotSend, ...options });
@@ -112,6 +112,7 @@ test("an invoice takes a fee, a retry, a credit note, a transfer and a refund", 
     refundedMinor: 100,
     returnedMinor: 0,
     dueMinor: 0,
+    toRefundMinor: 0,
     needsPerson: false,
   });
 });
@@ -274,7 +275,7 @@ test("without a ledger name, a stray address does not win by being first", async
   assert((await charge("named", {}, connect([stray.endpoint, await slow(), await slow()]))).isPaid);
   const tied = connect([stray.endpoint, node.endpoint], { timeoutMs: 6000 });
   await assert.rejects(charge("named", {}, tied), /has the ledger.*has the ledger/);
-  // The proxy drops the request's header, as an older node ignores it.
+  // The proxy drops the request's header, so only the reply's header shows the other ledger.
   const misled = connect(await slow(), { ledger: "shop.1", timeoutMs: 2000 });
   await assert.rejects(misled.getOwnInvoice("named"), Unavailable);
 });

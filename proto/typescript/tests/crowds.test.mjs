@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Charged, ClientStopped, Reversed, Unavailable } from "billingd";
+import { Charged, ClientStopped, Unavailable } from "billingd";
 import { CopyBudget } from "../lib/copies.js";
 import { Rotation } from "../lib/rotation.js";
 import { connect, DEBT, mustNotSend, serve, until } from "./support.mjs";
@@ -33,7 +33,9 @@ async function mockNode(before, permission = PERMISSION) {
     const route = request.url?.split("/").at(-1) ?? "";
     routes.push(route);
     response.setHeader("billing-ledger", ledger);
-    if ((await before(route)) === "full") {
+    if (route.startsWith("events")) {
+      response.end("{}"); // The client checks the node's version.
+    } else if ((await before(route)) === "full") {
       response.writeHead(503, { "retry-after": "1" }).end('{"code":"unavailable"}');
     } else {
       response.end(JSON.stringify(route === "begin" ? permission : { state: { reason: "paid" } }));
@@ -47,7 +49,7 @@ async function mockNode(before, permission = PERMISSION) {
 /**
  * @param {import("billingd").Client} client
  * @param {number} count
- * @param {Partial<import("billingd").ChargeOptions>} [options]
+ * @param {Partial<import("billingd").ChargeRequest>} [options]
  */
 function charges(client, count, options) {
   const terms = { ...DEBT, send: () => Charged(), ...options };
@@ -270,41 +272,4 @@ test("a signal or a stop ends the wait, and other routes do not wait behind Begi
   answer(true);
   for (const { outcome } of await Promise.all(open)) assert.equal(outcome?.kind, "not_sent");
   assert.deepEqual([node.count("begin"), node.count("give-back")], [LANE, 0]);
-});
-
-test("a node of version 0.7 refuses a reversal clearly", async () => {
-  const url = await serve((_, response) => {
-    const detail = "unknown variant `reversed`, expected one of `succeeded`, `pending`";
-    const refusal = { code: "invalid_request", detail };
-    response.writeHead(400, { "billing-ledger": ledger }).end(JSON.stringify(refusal));
-  });
-  await assert.rejects(connect(url, { ledger }).reportPayment(1, Reversed("p", "r")), {
-    reason: "UNIMPLEMENTED",
-    message: /upgrade/,
-  });
-});
-
-test("a node of version 0.7 gets default advice", async () => {
-  const expected = {
-    paid: [undefined, false],
-    cancelled: [undefined, false],
-    pending: [10_000, false],
-    needs_person: [10_000, true],
-  };
-  for (const [reason, advice] of Object.entries(expected)) {
-    const url = await serve((_, response) => {
-      const refusal = { code: "no_permission", state: { reason } };
-      response.writeHead(409, { "billing-ledger": ledger }).end(JSON.stringify(refusal));
-    });
-    const [result] = await Promise.all(charges(connect(url, { ledger }), 1));
-    assert.deepEqual([result?.callAgainInMs, result?.needsPerson], advice);
-  }
-});
-
-test("a node of version 0.7 has no sum to refund", async () => {
-  const url = await serve((_, response) => {
-    const invoice = { invoice_id: "old", state: { reason: "needs_person" } };
-    response.writeHead(200, { "billing-ledger": ledger }).end(JSON.stringify(invoice));
-  });
-  assert.equal((await connect(url, { ledger }).getOwnInvoice("old")).toRefundMinor, 0);
 });

@@ -1,4 +1,4 @@
-// `readEvents`: pages, waits, failing nodes, a cursor that is gone, and older and later nodes.
+// `readEvents`: pages, waits, failing nodes, a cursor that is gone, and later nodes.
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
@@ -15,11 +15,16 @@ const newest = async () => (await client.readEvents({ after: "now" })).cursor;
 /** @param {string} id */
 const charge = (id) => client.chargeOnce(id, { ...DEBT, version: 0, send: () => Charged(id) });
 
-/** A node that takes requests, and does not answer by itself. */
+/** A node that answers only its first request by itself, which is the client's check. */
 async function silentNode() {
   /** @type {import("node:http").ServerResponse[]} */
   const held = [];
-  return { held, url: await serve((_, response) => held.push(response)) };
+  let requests = 0;
+  const url = await serve((_, response) => {
+    if (++requests === 1) response.setHeader("billing-ledger", ledger).end("{}");
+    else held.push(response);
+  });
+  return { held, url };
 }
 
 test("an event has its entry, and the invoice as it is now", async () => {
@@ -128,12 +133,6 @@ test("wrong arguments are refused", async () => {
   }
   await assert.rejects(client.readEvents(wrong("a cursor")), TypeError);
   await assert.rejects(client.readEvents({ after: "&limit=1" }), { reason: "INVALID_ARGUMENT" });
-});
-
-test("a node without events counts only if no other has them", async () => {
-  const old = await serve((_, response) => response.writeHead(404).end("<html>"));
-  await assert.rejects(connect(old, { ledger }).readEvents(), { reason: "UNIMPLEMENTED" });
-  assert((await connect([old, node.endpoint], { ledger }).readEvents()).cursor);
 });
 
 test("a later node may add kinds and fields", async () => {

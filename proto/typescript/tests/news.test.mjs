@@ -6,7 +6,7 @@ import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { Charged, Failed, Pending, Refunded, Returned, Reversed } from "billingd";
 import { startNode } from "billingd/testing";
-import { billingctl, connect, DEBT, proxy, until } from "./support.mjs";
+import { billingctl, connect, DEBT, until } from "./support.mjs";
 
 const node = await startNode();
 const client = connect(node.endpoint);
@@ -158,10 +158,7 @@ test("a return with a date in seconds counts, and one under the payment's id is 
   assert((await unnamed.charge()).needsPerson);
 });
 
-test("a look-up's return or refund counts, and goes as news, which version 0.7 takes", async () => {
-  const routes = new Set();
-  const endpoint = await proxy(node.endpoint, (route) => routes.add(route));
-  const watched = connect(endpoint, { ledger: node.ledger });
+test("a look-up's return or refund counts", async () => {
   const [returned, refunded] = [new Story(), new Story()];
   await Promise.all([returned.loseReply(0), refunded.loseReply(TOTAL - 900)]);
   /** @type {[Story, () => import("billingd").LookUpAnswer][]} */
@@ -171,10 +168,9 @@ test("a look-up's return or refund counts, and goes as news, which version 0.7 t
   ];
   const reasons = [];
   for (const [story, lookUp] of lookUps) {
-    reasons.push((await story.charge({ lookUp, inFlightMs: 1000 }, watched)).state.reason);
+    reasons.push((await story.charge({ lookUp, inFlightMs: 1000 })).state.reason);
   }
   assert.deepEqual(reasons, ["needs_person", "paid"]);
-  assert.deepEqual([...routes], ["begin", "report-payment"]);
   await returned.assertEnd(0, true);
   await refunded.assertEnd(TOTAL - 900, false);
 });

@@ -2,11 +2,10 @@
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
-import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { Charged, Unknown } from "billingd";
 import { startNode } from "billingd/testing";
-import { connect, DEBT, mustNotSend, proxy, serve } from "./support.mjs";
+import { connect, DEBT, proxy } from "./support.mjs";
 
 const node = await startNode();
 // Ten unknown outcomes and the first probe, with room for further probes on a slow machine.
@@ -33,18 +32,6 @@ test("without a name, the request has no such field", async () => {
   });
   await connect(url).chargeOnce(randomUUID(), PAYS);
   assert.deepEqual(hasName, [false]);
-});
-
-test("a node of version 0.7 is asked again without the name", async () => {
-  const { ledger } = node;
-  const old = await serve(async (request, response) => {
-    const [status, problem] = JSON.parse(await text(request)).provider
-      ? [400, { code: "invalid_request", detail: "unknown field `provider`, expected one of" }]
-      : [409, { code: "no_permission", state: { reason: "paid" } }];
-    response.writeHead(status, { "billing-ledger": ledger }).end(JSON.stringify(problem));
-  });
-  const client = connect(old, { ledger, provider: "acme" });
-  assert((await client.chargeOnce("inv-1", { ...DEBT, send: mustNotSend })).isPaid);
 });
 
 test("a wrong name is refused before anything is sent", async () => {

@@ -70,7 +70,7 @@ export async function serve(listener) {
 }
 
 /**
- * Stands in front of a node. `onReply` sees each request once the node has answered it, and can
+ * Stands in front of a node. `onReply` sees each POST once the node has answered it, and can
  * delay the reply, or lose it by returning "lose".
  * @param {string} endpoint
  * @param {(route: string, fields: Record<string, unknown>) => unknown} onReply
@@ -80,9 +80,10 @@ export function proxy(endpoint, onReply) {
     try {
       const body = await text(request);
       const post = { method: "POST", headers: { "content-type": "application/json" }, body };
-      const reply = await fetch(`http://${endpoint}${request.url}`, post);
+      const reply = await fetch(`http://${endpoint}${request.url}`, body ? post : {});
       const answer = await reply.text();
-      if ((await onReply(request.url?.split("/").at(-1) ?? "", JSON.parse(body))) === "lose") {
+      const route = request.url?.split("/").at(-1) ?? "";
+      if (body && (await onReply(route, JSON.parse(body))) === "lose") {
         response.destroy();
       } else {
         response.writeHead(reply.status, Object.fromEntries(reply.headers)).end(answer);
