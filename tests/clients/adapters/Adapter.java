@@ -6,9 +6,9 @@ import billingd.Client;
 import billingd.Declined;
 import billingd.Failed;
 import billingd.LookUp;
-import billingd.LookUpOutcome;
+import billingd.LookUpAnswer;
 import billingd.NoPayment;
-import billingd.PaymentNews;
+import billingd.PaymentEvent;
 import billingd.PaymentStatus;
 import billingd.Pending;
 import billingd.Permission;
@@ -137,9 +137,9 @@ final class Adapter {
         return statusOf(reply);
     }
 
-    private static LookUpOutcome lookUp(LookUp attempt) throws Exception {
+    private static LookUpAnswer lookUp(LookUp attempt) throws Exception {
         JsonObject reply = call(to("/payments?reference=" + attempt.reference()));
-        LookUpOutcome found = new NoPayment();
+        LookUpAnswer found = new NoPayment();
         for (var payment : reply.getAsJsonArray("payments")) {
             PaymentStatus status = statusOf(payment.getAsJsonObject());
             if (status instanceof Charged) {
@@ -165,7 +165,7 @@ final class Adapter {
     private static ChargeState news(String[] words) {
         String id = words[3];
         long amountMinor = Long.parseLong(words[5]);
-        PaymentNews news = switch (words[2]) {
+        PaymentEvent news = switch (words[2]) {
             case "succeeded" -> new Charged(id, amountMinor);
             case "failed" -> new Failed(id, "no_funds", RETRY_IN);
             case "returned" -> new Returned(id, "back_" + id, amountMinor);

@@ -14,7 +14,7 @@ final class Attempt {
     private final String key;
     private final String token;
     private final Renewals renewals;
-    private Outcome outcome = notStarted("the function has not started");
+    private SendOutcome outcome = notStarted("the function has not started");
     /** The payment of a {@link Failed} that is reported as a decline, or null. */
     private String failedPaymentId;
     /** Whether the function, or work that it has started, may still send. */
@@ -95,7 +95,7 @@ final class Attempt {
             failedPaymentId = Wire.idOrNull(failed.paymentId());
             return;
         }
-        outcome = (Outcome) returned;
+        outcome = returned;
         if (returned instanceof Charged charged
                 && charged.amountMinor() != null
                 && charged.amountMinor() <= 0) {

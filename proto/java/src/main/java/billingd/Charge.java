@@ -35,11 +35,6 @@ record Charge(Nodes nodes, RunningCharges running, ChargeRequest request, Json d
             try {
                 return new Begin(nodes, running, request, fields).ask();
             } catch (Refused refused) {
-                if (fields.has("provider") && refused.isUnknownProviderField()) {
-                    // Such a node notices no outage. Charges must still go on during an upgrade.
-                    fields.remove("provider");
-                    continue;
-                }
                 boolean isUsedUp =
                         refused.reason().equals("LEASE_ENDED") && request.lease() == null;
                 if (!isUsedUp || reissues >= REISSUES_MAX) {
@@ -64,13 +59,8 @@ record Charge(Nodes nodes, RunningCharges running, ChargeRequest request, Json d
             return refusal;
         }
         // After an interrupt this sends nothing, so a search that was cut short does not count.
-        if (found instanceof LookUpOutcome outcome) {
-            Json answer = Wire.answer(outcome).put("key", asked.key()).put("ticket", ticket);
-            return nodes.call("charges/answer-look-up", answer);
-        }
-        // Money that has gone back needs no ticket, and every release takes it as news.
-        Json news = Wire.news(request.invoiceId(), (PaymentNews) found, asked.key(), null);
-        return nodes.call("charges/report-payment", news);
+        Json answer = Wire.answer(found).put("key", asked.key()).put("ticket", ticket);
+        return nodes.call("charges/answer-look-up", answer);
     }
 
     /** Under the caller's own lease, the state is HELD, and only Begin can say more. */

@@ -12,8 +12,6 @@ public final class ChargeRequest {
     private final Duration reportFor;
 
     private ChargeRequest(Builder builder) {
-        // A node before version 0.7 refuses this field, so it permits no charge whose report it
-        // would refuse.
         this.fields = builder.fields.copy().put("has_look_up", builder.lookUp != null);
         this.lookUp = builder.lookUp;
         this.lease = builder.lease;
@@ -167,16 +165,12 @@ public final class ChargeRequest {
          * @param inFlight the longest time from sending until the search shows a payment
          */
         public Builder lookUp(Duration inFlight, SearchFunction lookUp) {
-            this.lookUp = Objects.requireNonNull(lookUp, "lookUp");
-            return inFlight(inFlight);
+            return lookUp(lookUp).inFlight(inFlight);
         }
 
-        /**
-         * The older form of {@link #lookUp(Duration, SearchFunction)}. It needs {@link #inFlight},
-         * and its function cannot return {@link Returned} or {@link Refunded}.
-         */
-        public Builder lookUp(LookUpFunction lookUp) {
-            this.lookUp = Objects.requireNonNull(lookUp, "lookUp")::lookUp;
+        /** The same, if you call {@link #inFlight} yourself. */
+        public Builder lookUp(SearchFunction lookUp) {
+            this.lookUp = Objects.requireNonNull(lookUp, "lookUp");
             return this;
         }
 

@@ -5,16 +5,19 @@ import java.util.Optional;
 
 /** How a call of {@link Client#charge} has ended, and what to do next. */
 public final class ChargeResponse {
-    /** For a cluster of version 0.7, which names no time. */
+    /**
+     * An unpaid invoice always gets a time, or its caller would ask without a pause. A node of
+     * version 0.8 sends none while it waits for older members, and no route shows that.
+     */
     private static final Duration CALL_AGAIN_IN_DEFAULT = Duration.ofSeconds(10);
 
-    private final Outcome outcome;
+    private final SendOutcome outcome;
     private final ChargeState state;
     private final Duration callAgainIn;
     private final boolean needsPerson;
 
     /** Reads the field "state" of a response or a refusal. */
-    ChargeResponse(Outcome outcome, Json response) {
+    ChargeResponse(SendOutcome outcome, Json response) {
         Json fields = response.object("state");
         Duration named = fields.duration("call_again_in_ms");
         this.outcome = outcome;
@@ -49,7 +52,7 @@ public final class ChargeResponse {
      * The recorded outcome of this call's attempt, in which {@link Failed} is a {@link Declined}.
      * Null: the call has got no permission.
      */
-    public Outcome outcome() {
+    public SendOutcome outcome() {
         return outcome;
     }
 

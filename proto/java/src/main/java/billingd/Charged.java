@@ -6,7 +6,7 @@ package billingd;
  * @param paymentId the provider's id of the payment. Null: the cluster derives one from the key
  * @param amountMinor what was taken. Null: the amount of the permission
  */
-public record Charged(String paymentId, Long amountMinor) implements Outcome, PaymentStatus {
+public record Charged(String paymentId, Long amountMinor) implements PaymentStatus {
     /** A payment at a provider that gives no ids. */
     public Charged() {
         this(null, null);

@@ -71,16 +71,6 @@ public final class Client implements AutoCloseable {
     }
 
     /**
-     * The older form of {@link #charge}. Its function cannot return {@link Failed}, and its result
-     * does not say when to call again.
-     */
-    public ChargeResult chargeOnce(ChargeRequest request, SendFunction send) throws Exception {
-        Objects.requireNonNull(send, "send");
-        ChargeResponse response = charge(request, send::send);
-        return new ChargeResult(response.outcome(), response.state());
-    }
-
-    /**
      * Records news about a payment, and returns the invoice's new state. Any process may send it,
      * twice, late and in any order, also before the invoice's first charge. After an exception, let
      * the provider repeat its webhook.
@@ -98,7 +88,7 @@ public final class Client implements AutoCloseable {
     /**
      * The same call, for a provider that shows only a day.
      *
-     * @param day the day in which {@code at} lies, or null. A node of version 0.7 refuses a day
+     * @param day the day in which {@code at} lies, or null.
      */
     public ChargeState reportPayment(
             String invoiceId, PaymentEvent news, String reference, Instant at, PaymentDay day) {
@@ -107,12 +97,6 @@ public final class Client implements AutoCloseable {
             fields.put("day", Wire.day(day));
         }
         return Wire.state(call("charges/report-payment", fields));
-    }
-
-    /** The same call, for programs that were compiled for version 0.7. */
-    public ChargeState reportPayment(
-            String invoiceId, PaymentNews news, String reference, Instant at) {
-        return reportPayment(invoiceId, (PaymentEvent) news, reference, at);
     }
 
     /** Records a payment that you have found at the provider for the attempt with this key. */
@@ -143,11 +127,6 @@ public final class Client implements AutoCloseable {
     }
 
     /** Reads an invoice. Is refused with the reason NOT_FOUND if no call has named it yet. */
-    public OwnInvoice getOwnInvoice(String invoiceId) {
-        return readOwnInvoice(invoiceId).invoice();
-    }
-
-    /** As {@link #getOwnInvoice}, together with the sum to refund. */
     public OwnInvoiceResponse readOwnInvoice(String invoiceId) {
         Json fields = new Json().put("invoice_id", Arguments.text("invoiceId", invoiceId));
         try {

@@ -109,9 +109,8 @@ final class Copies implements AutoCloseable {
     }
 
     /**
-     * Returns the pause after a node has said so many times that it is full. Nodes of version 0.7
-     * say the same during an election. So the limit begins below the usual pause, and exceeds it
-     * only after the time that an election takes.
+     * Returns the pause after a node has said so many times that it is full. The limit begins below
+     * the usual pause, so a short burst delays no call further.
      */
     static Duration backOff(int fullReplies) {
         double doubledMs = BACK_OFF_MS_FIRST * Math.pow(2, fullReplies - 1);

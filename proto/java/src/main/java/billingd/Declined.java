@@ -9,7 +9,7 @@ import java.time.Duration;
  * @param retryIn the wait, of at most 31 days. Null: a minute, doubled with each decline
  * @param never no further attempt follows, and the invoice needs a person
  */
-public record Declined(String code, Duration retryIn, boolean never) implements Outcome {
+public record Declined(String code, Duration retryIn, boolean never) implements SendOutcome {
     /** A decline with the default wait. */
     public Declined(String code) {
         this(code, null, false);

@@ -27,7 +27,7 @@ public final class EventPage {
 
     /**
      * Only for an empty {@code after}: whether the cluster no longer has its oldest events. Then
-     * read each of your invoices once with {@link Client#getOwnInvoice}.
+     * read each of your invoices once with {@link Client#readOwnInvoice}.
      */
     public boolean lacksOldest() {
         return fields.flag("lacks_oldest");

@@ -62,10 +62,6 @@ final class Json {
         return this;
     }
 
-    void remove(String name) {
-        fields.remove(name);
-    }
-
     boolean isEmpty() {
         return fields.size() == 0;
     }

@@ -42,6 +42,7 @@ final class Nodes {
     private final Map<String, Lane> lanes = new ConcurrentHashMap<>();
 
     private final ScheduledExecutorService renewalTimer = Threads.timer(Lane.OPEN_CALLS_MAX);
+    private volatile boolean isChecked;
     private volatile int answeredLast;
     private volatile Deadline answeredAt = Deadline.now();
 
@@ -105,9 +106,25 @@ final class Nodes {
      * @param wait for how long the request asks a node to delay its answer
      */
     Reply callNow(String route, Request request, Timeout limit, Duration wait) {
+        if (!isChecked) {
+            checkCluster(limit);
+            isChecked = true;
+        }
+        return firstAnswer(route, request, limit, wait);
+    }
+
+    /**
+     * Finds the ledger, and throws if its nodes are older than version 0.8. No route names a
+     * version, but those nodes have no events.
+     */
+    private void checkCluster(Timeout limit) {
         if (ledger.get() == null && endpoints.size() > 1) {
             ledger.compareAndSet(null, chooseLedger(limit.deadline()));
         }
+        firstAnswer(Events.ROUTE, () -> new Json().put("after", "now"), limit, Duration.ZERO);
+    }
+
+    private Reply firstAnswer(String route, Request request, Timeout limit, Duration wait) {
         Map<URI, Reply> replies = new HashMap<>();
         try (Copies copies = copies(route, request, budget, wait)) {
             while (true) {
@@ -178,7 +195,8 @@ final class Nodes {
             }
         }
         String why = names.isEmpty()
-                ? "no node names its ledger: " + unavailable(replies).getMessage()
+                ? "no node names its ledger (each must have version 0.8 or later): "
+                        + unavailable(replies).getMessage()
                 : "the endpoints have different ledgers: " + names;
         throw new Unavailable(why);
     }
@@ -195,13 +213,9 @@ final class Nodes {
     private Reply send(URI node, String route, Json body) throws IOException, InterruptedException {
         Deadline sentAt = Deadline.now();
         URI url = node.resolve("/v1/" + route);
-        boolean readsEvents = route.equals(Events.ROUTE);
-        var response = readsEvents
+        var response = route.equals(Events.ROUTE)
                 ? transport.get(url, ledgerOrEmpty(), body)
                 : transport.post(url, ledgerOrEmpty(), body);
-        if (readsEvents && response.statusCode() == 404) {
-            return Reply.withoutEvents(node, sentAt);
-        }
         String named = Reply.ledgerOf(response);
         if (endpoints.size() == 1 && !named.isEmpty()) {
             ledger.compareAndSet(null, named);

@@ -8,9 +8,9 @@ public final class NotReported extends BillingdException {
     private static final long serialVersionUID = 1;
 
     private final String key;
-    private final transient Outcome outcome;
+    private final transient SendOutcome outcome;
 
-    NotReported(String key, Outcome outcome, Throwable cause) {
+    NotReported(String key, SendOutcome outcome, Throwable cause) {
         super("%s for attempt %s is not recorded: %s".formatted(outcome, key, cause), cause);
         this.key = key;
         this.outcome = outcome;
@@ -22,7 +22,7 @@ public final class NotReported extends BillingdException {
     }
 
     /** The outcome that the client has tried to report. */
-    public Outcome outcome() {
+    public SendOutcome outcome() {
         return outcome;
     }
 }

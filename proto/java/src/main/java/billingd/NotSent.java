@@ -8,7 +8,7 @@ import java.time.Duration;
  * @param detail why, for the audit log
  * @param retryIn the wait before the next attempt. Null: ten seconds
  */
-public record NotSent(String detail, Duration retryIn) implements Outcome {
+public record NotSent(String detail, Duration retryIn) implements SendOutcome {
     /** With the default wait. */
     public NotSent(String detail) {
         this(detail, null);

@@ -17,7 +17,7 @@ public final class OwnInvoiceResponse {
 
     /**
      * What the customer has paid too much. It is zero during any question, open dispute or running
-     * payment, for an excess of recorded transfers alone, and before version 0.8.
+     * payment, and for an excess of recorded transfers alone.
      *
      * <p>billingd does not make a refund happen only once: the sum stays until you report it.
      */

@@ -10,7 +10,7 @@ import java.time.Duration;
  * @param expectedIn the time until its expected end, or null. A person is asked three days after
  *     that, and after 21 days at the latest
  */
-public record Pending(String paymentId, Duration expectedIn) implements Outcome, PaymentStatus {
+public record Pending(String paymentId, Duration expectedIn) implements PaymentStatus {
     /** A payment without an expected end. */
     public Pending(String paymentId) {
         this(paymentId, null);

@@ -8,4 +8,4 @@ package billingd;
  * @param amountMinor what has gone back
  */
 public record Refunded(String paymentId, String refundId, long amountMinor)
-        implements PaymentNews, LookUpAnswer {}
+        implements PaymentEvent, LookUpAnswer {}

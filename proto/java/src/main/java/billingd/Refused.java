@@ -1,19 +1,11 @@
 package billingd;
 
+import java.util.List;
 import java.util.Locale;
 
 /** The cluster has refused the request. Nothing changed. */
 public class Refused extends BillingdException {
     private static final long serialVersionUID = 1;
-
-    /** This is how a node of version 0.7 refuses a reversal. */
-    private static final String UNKNOWN_REVERSAL = "unknown variant `reversed`";
-
-    /** This is how a node of version 0.7 refuses a provider's name. */
-    private static final String UNKNOWN_PROVIDER = "unknown field `provider`";
-
-    static final String NEEDS_UPGRADE =
-            "works once the upgrade of the cluster is finished: a node runs version 0.7";
 
     private final String reason;
     private final transient Json problem;
@@ -26,10 +18,6 @@ public class Refused extends BillingdException {
 
     /** Gives the HTTP code the name that the other clients have for it. */
     static Refused of(Json problem) {
-        if (problem.text("detail").startsWith(UNKNOWN_REVERSAL)) {
-            String detail = "Reversed " + NEEDS_UPGRADE;
-            return new Refused("UNIMPLEMENTED", problem.copy().put("detail", detail));
-        }
         String code = problem.text("code");
         return switch (code) {
             case "held_by_other" -> new HeldByOther(problem);
@@ -58,12 +46,8 @@ public class Refused extends BillingdException {
         return problem;
     }
 
-    boolean isUnknownProviderField() {
-        return problem.text("detail").startsWith(UNKNOWN_PROVIDER);
-    }
-
-    /** Whether the nodes have refused the client's credentials, and not its request. */
+    /** Whether the nodes have turned the request away before it reached the ledger. */
     boolean isDenial() {
-        return reason.equals("UNAUTHENTICATED") || reason.equals("PERMISSION_DENIED");
+        return List.of("UNAUTHENTICATED", "PERMISSION_DENIED", "UNIMPLEMENTED").contains(reason);
     }
 }

@@ -17,7 +17,7 @@ record Reply(URI node, Kind kind, String ledger, Json body, String why, Deadline
         ANSWERED,
         /** By the cluster, so every node would say the same. */
         REFUSED,
-        /** By this node. Another may have a newer list of tokens. */
+        /** By this node. Another may have a newer list of tokens, or have the route. */
         DENIED,
         /** The copy has not reached the ledger: the node is down, or has another ledger. */
         UNREACHABLE,
@@ -30,6 +30,9 @@ record Reply(URI node, Kind kind, String ledger, Json body, String why, Deadline
     /** Sorts a response. {@code ledger} is the client's, or empty if that is not known. */
     static Reply of(URI node, HttpResponse<String> response, String ledger, Deadline sentAt) {
         int status = response.statusCode();
+        if (status == 404) {
+            return withoutRoute(node, response.uri().getPath(), sentAt);
+        }
         String named = ledgerOf(response);
         Json body = Json.parse(response.body());
         String why = body.has("detail") ? body.text("detail") : "status " + status;
@@ -50,17 +53,17 @@ record Reply(URI node, Kind kind, String ledger, Json body, String why, Deadline
             kind = Kind.UNKNOWN;
         } else if (!ledger.isEmpty() && !ledger.equals(named)) {
             kind = Kind.UNKNOWN;
-            why = "the answer does not name the ledger " + ledger + ": the node has another one"
-                    + " or is older than version 0.7, or a proxy has removed the header";
+            why = "the answer does not name the ledger " + ledger
+                    + ": the node has another one, or a proxy has removed the header";
         } else {
             kind = isAnswer ? Kind.ANSWERED : Kind.REFUSED;
         }
         return new Reply(node, kind, named, body, why, sentAt);
     }
 
-    /** A node of version 0.7 has no events, but another node may be upgraded already. */
-    static Reply withoutEvents(URI node, Deadline sentAt) {
-        String why = "readEvents " + Refused.NEEDS_UPGRADE;
+    private static Reply withoutRoute(URI node, String path, Deadline sentAt) {
+        String why = "the cluster is too old for this call, and has changed nothing: upgrade all"
+                + " its nodes. This client needs version 0.8 or later (no " + path + ")";
         Json problem = new Json().put("code", "unimplemented").put("detail", why);
         return new Reply(node, Kind.DENIED, "", problem, why, sentAt);
     }

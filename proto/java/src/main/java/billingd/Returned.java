@@ -8,4 +8,4 @@ package billingd;
  * @param amountMinor what has gone back
  */
 public record Returned(String paymentId, String returnId, long amountMinor)
-        implements PaymentNews, LookUpAnswer {}
+        implements PaymentEvent, LookUpAnswer {}

@@ -2,7 +2,7 @@ package billingd;
 
 /**
  * A return or a refund is undone: the dispute is won, or the refund has failed. Report both with
- * their dates, or a person must say which is newer. A node of version 0.7 refuses it.
+ * their dates, or a person must say which is newer.
  *
  * @param paymentId the provider's id of the payment
  * @param reversedId the provider's id of the return or the refund

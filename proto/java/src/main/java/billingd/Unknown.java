@@ -6,4 +6,4 @@ package billingd;
  *
  * @param detail why, for the audit log
  */
-public record Unknown(String detail) implements Outcome {}
+public record Unknown(String detail) implements SendOutcome {}

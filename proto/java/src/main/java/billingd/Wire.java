@@ -16,8 +16,8 @@ final class Wire {
 
     private Wire() {}
 
-    /** Money may have moved, so this refuses no field. */
-    static Json outcome(Outcome outcome) {
+    /** Money may have moved, so this refuses no field. A {@link Failed} must come as a decline. */
+    static Json outcome(SendOutcome outcome) {
         if (outcome instanceof Charged charged) {
             return charged(charged).put("outcome", "charged");
         }
@@ -38,7 +38,7 @@ final class Wire {
         return new Json().put("outcome", "unknown").put("detail", text(unknown.detail()));
     }
 
-    static Json answer(LookUpOutcome found) {
+    static Json answer(LookUpAnswer found) {
         if (found instanceof NoPayment) {
             return new Json().put("answer", "no_payment");
         }
@@ -47,6 +47,12 @@ final class Wire {
         }
         if (found instanceof Pending pending) {
             return pending(pending).put("answer", "pending");
+        }
+        if (found instanceof Returned back) {
+            return moneyBack(back, back.returnId(), back.amountMinor()).put("answer", "returned");
+        }
+        if (found instanceof Refunded back) {
+            return moneyBack(back, back.refundId(), back.amountMinor()).put("answer", "refunded");
         }
         return failed((Failed) found).put("answer", "failed");
     }
@@ -183,7 +189,7 @@ final class Wire {
                 .put("never", never);
     }
 
-    private static Json moneyBack(PaymentNews news, String id, long amountMinor) {
+    private static Json moneyBack(PaymentEvent news, String id, long amountMinor) {
         return payment(news)
                 .put("id", Arguments.text("the id of the return or the refund", id))
                 .put("amount_minor", Arguments.amount("amountMinor", amountMinor));

@@ -52,10 +52,10 @@ class CredentialsTest {
     }
 
     /** Returns the reason of the state, or of the refusal. */
-    private static String charge(Client client, SendFunction send) throws Exception {
+    private static String charge(Client client, ChargeFunction send) throws Exception {
         try {
             ChargeRequest request = WithNode.invoice(WithNode.newId()).build();
-            return client.chargeOnce(request, send).state().reason().name();
+            return client.charge(request, send).state().reason().name();
         } catch (Refused refused) {
             return refused.reason();
         }

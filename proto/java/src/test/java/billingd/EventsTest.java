@@ -13,7 +13,7 @@ import java.util.List;
 import java.util.concurrent.Future;
 import org.junit.jupiter.api.Test;
 
-/** Pages, waits, failing nodes, a cursor that is gone, and older and later nodes. */
+/** Pages, waits, failing nodes, a cursor that is gone, and later nodes. */
 class EventsTest extends WithNode {
     private static final Duration MINUTE = Duration.ofMinutes(1);
 
@@ -135,17 +135,6 @@ class EventsTest extends WithNode {
         assertThrows(wrong, () -> client.readEvents("", 1001, Duration.ZERO));
         assertThrows(wrong, () -> client.readEvents("", 1, MINUTE.plusSeconds(1)));
         assertFails(Refused.class, "INVALID_ARGUMENT", () -> client.readEvents("&limit=1"));
-    }
-
-    @Test
-    void aNodeWithoutEventsCountsOnlyIfNoOtherHasThem() throws Exception {
-        // The provider has no such route either.
-        try (var old = new Provider();
-                Client alone = direct(old.url());
-                Client both = direct(old.url(), node.endpoint())) {
-            assertFails(Refused.class, "UNIMPLEMENTED", () -> alone.readEvents(""));
-            assertFalse(both.readEvents("").cursor().isEmpty());
-        }
     }
 
     @Test

@@ -95,8 +95,8 @@ class ExamplesTest extends WithNode {
             run.destroy();
             Programs.exitCode(run);
         }
-        assertEquals(ChargeReason.NOT_BEFORE, client.getOwnInvoice("b").state().reason());
-        assertEquals(ChargeReason.OUTCOME_UNKNOWN, client.getOwnInvoice("e").state().reason());
+        assertEquals(ChargeReason.NOT_BEFORE, reasonOf("b"));
+        assertEquals(ChargeReason.OUTCOME_UNKNOWN, reasonOf("e"));
 
         client.retryOwnInvoice("c", "version-2");
         client.retryOwnInvoice("d", "version-2");

@@ -87,7 +87,7 @@ class FunctionTest extends WithNode {
         chargeThrowing(new IOException(new InterruptedException()));
         assertTrue(Thread.interrupted());
         assertReported("unknown", false);
-        for (Outcome outcome : List.of(new NotSent(""), new Declined(""), new Charged())) {
+        for (SendOutcome outcome : List.of(new NotSent(""), new Declined(""), new Charged())) {
             charge(permission -> {
                 Thread.currentThread().interrupt();
                 return outcome;
@@ -126,11 +126,11 @@ class FunctionTest extends WithNode {
                     .inFlight(SECOND)
                     .lookUp(asked -> new Charged(sendsReference ? asked.key() : asked.reference()))
                     .build();
-            assertThrows(IOException.class, () -> client.chargeOnce(request, permission -> {
+            assertThrows(IOException.class, () -> client.charge(request, permission -> {
                 throw new IOException(sendsReference ? permission.key() : permission.reference());
             }));
             assertReported("unknown", false);
-            Executable again = () -> client.chargeOnce(request, this::pay);
+            Executable again = () -> client.charge(request, this::pay);
             assertFails(IllegalStateException.class, "sendsReference", again);
         }
     }
@@ -138,21 +138,21 @@ class FunctionTest extends WithNode {
     @Test
     void aLookUpThatReturnsNullOrIsInterruptedChangesNothing() throws Exception {
         var request = invoice(id).inFlight(SECOND).lookUp(attempt -> null);
-        client.chargeOnce(request.build(), permission -> new Pending("debit_1"));
-        assertNull(client.chargeOnce(request.build(), this::pay).outcome());
+        client.charge(request.build(), permission -> new Pending("debit_1"));
+        assertNull(client.charge(request.build(), this::pay).outcome());
         request.lookUp(attempt -> {
             assertEquals("debit_1", attempt.paymentId());
             Thread.currentThread().interrupt();
             return new Failed(attempt.paymentId(), "interrupted");
         });
-        assertThrows(Interrupted.class, () -> client.chargeOnce(request.build(), this::pay));
+        assertThrows(Interrupted.class, () -> client.charge(request.build(), this::pay));
         assertTrue(Thread.interrupted());
-        assertEquals(ChargeReason.PENDING, client.getOwnInvoice(id).state().reason());
+        assertEquals(ChargeReason.PENDING, client.readOwnInvoice(id).invoice().state().reason());
     }
 
     @Test
     void noFieldOfAnOutcomeLosesItsReport() throws Exception {
-        Map<Outcome, ChargeReason> cases = Map.of(
+        Map<SendOutcome, ChargeReason> cases = Map.of(
                 new Charged("x".repeat(1_000_000)), ChargeReason.PAID,
                 new Charged("half \uD800 \"\n"), ChargeReason.PAID,
                 new Charged("pay_0", 0), ChargeReason.OUTCOME_UNKNOWN,
@@ -170,9 +170,9 @@ class FunctionTest extends WithNode {
     void anUnconfirmedReportKeepsTheKeyAndTheOutcome() throws Exception {
         relay.losesRepliesOf = "finish";
         ChargeRequest first = invoice(id).reportFor(SECOND).build();
-        var lost = assertThrows(NotReported.class, () -> client.chargeOnce(first, this::pay));
+        var lost = assertThrows(NotReported.class, () -> client.charge(first, this::pay));
         ChargeRequest second = invoice(newId()).reportFor(SECOND).build();
-        var thrown = assertThrows(IOException.class, () -> client.chargeOnce(second, permission -> {
+        var thrown = assertThrows(IOException.class, () -> client.charge(second, permission -> {
             throw new IOException();
         }));
         assertInstanceOf(NotReported.class, thrown.getSuppressed()[0]);

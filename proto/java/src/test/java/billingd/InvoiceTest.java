@@ -20,16 +20,16 @@ class InvoiceTest extends WithNode {
     @Test
     void aLateFeeNeedsAHigherVersionAndAFinalDeclineARetry() throws Exception {
         ChargeRequest old = invoice(id).version(0).build();
-        client.chargeOnce(old, permission -> Declined.never("expired_card"));
+        client.charge(old, permission -> Declined.never("expired_card"));
         var raised = invoice(id).totalMinor(5400);
-        Executable withoutVersion = () -> client.chargeOnce(raised.build(), this::pay);
+        Executable withoutVersion = () -> client.charge(raised.build(), this::pay);
         var refused = assertFails(Refused.class, "INVALID_ARGUMENT", withoutVersion);
         assertEquals(4900, refused.state().totalMinor());
         ChargeRequest fee = raised.version(Long.MAX_VALUE).build();
-        assertEquals(ChargeReason.NEEDS_PERSON, client.chargeOnce(fee, this::pay).state().reason());
+        assertEquals(ChargeReason.NEEDS_PERSON, client.charge(fee, this::pay).state().reason());
         assertEquals(Long.MAX_VALUE, client.retryOwnInvoice(id, "card_2").version());
-        assertEquals(ChargeReason.OUTDATED, client.chargeOnce(old, this::pay).state().reason());
-        assertTrue(client.chargeOnce(fee, this::pay).isPaid());
+        assertEquals(ChargeReason.OUTDATED, client.charge(old, this::pay).state().reason());
+        assertTrue(client.charge(fee, this::pay).isPaid());
         assertEquals(List.of(5400L), books);
     }
 
@@ -40,13 +40,13 @@ class InvoiceTest extends WithNode {
         client.recordOwnTransfer(id, "bank-4711", 1500, "EUR", Instant.now());
         assertEquals(2500, charge(this::pay).state().dueMinor());
         ChargeRequest rest = invoice(id).amountMinor(2500).build();
-        client.chargeOnce(rest, permission -> new Charged("pay_1"));
+        client.charge(rest, permission -> new Charged("pay_1"));
         client.reportPayment(id, new Refunded("pay_1", "re_1", 100), null, null);
         var state = client.reportPayment(id, new Returned("pay_1", "rt_1", 200), null, null);
         assertEquals(
                 new OwnInvoice(
                         id, state, 4900, "EUR", "cus_42", null, 900, 3800, 100, 200, 200, true),
-                client.getOwnInvoice(id));
+                client.readOwnInvoice(id).invoice());
     }
 
     @Test
@@ -58,15 +58,9 @@ class InvoiceTest extends WithNode {
         assertTrue(client.charge(lowered, this::pay).isPaid());
         OwnInvoiceResponse read = client.readOwnInvoice(id);
         assertEquals(900, read.toRefundMinor());
-        assertEquals(client.getOwnInvoice(id), read.invoice());
+        assertEquals(4900, read.invoice().paidMinor());
         client.reportPayment(id, new Refunded(paymentId, "re_" + id, 900), null, Instant.now());
         assertEquals(0, client.readOwnInvoice(id).toRefundMinor());
-    }
-
-    @Test
-    void anOldNodeHasNoSumToRefund() {
-        Json old = Json.parse("{\"state\": {\"reason\": \"needs_person\"}}");
-        assertEquals(0, new OwnInvoiceResponse(old).toRefundMinor());
     }
 
     @Test
@@ -94,9 +88,9 @@ class InvoiceTest extends WithNode {
     void notChargedFreesTheInvoiceAfterItsWait() throws Exception {
         var request = invoice(id).holder("ana").sendWindow(SECOND).inFlight(SECOND).build();
         Programs.waitUntil(
-                () -> client.chargeOnce(request, permission -> null).outcome() instanceof Unknown);
-        Programs.waitUntil(() -> client.getOwnInvoice(id).state().waitTime().isZero());
-        ChargeState state = client.getOwnInvoice(id).state();
+                () -> client.charge(request, permission -> null).outcome() instanceof Unknown);
+        Programs.waitUntil(() -> client.readOwnInvoice(id).invoice().state().waitTime().isZero());
+        ChargeState state = client.readOwnInvoice(id).invoice().state();
         assertEquals("ana", state.holder());
         client.reportNotCharged(state.key(), state.holder(), "the provider's dashboard");
         assertOtherInstanceCollects();
@@ -122,8 +116,8 @@ class InvoiceTest extends WithNode {
         } finally {
             System.clearProperty("jdk.httpclient.enableAllMethodRetry");
         }
-        assertFails(Refused.class, "NOT_FOUND", () -> client.getOwnInvoice(id));
-        assertFails(Refused.class, "TOO_LARGE", () -> client.getOwnInvoice("x".repeat(5000)));
+        assertFails(Refused.class, "NOT_FOUND", () -> client.readOwnInvoice(id));
+        assertFails(Refused.class, "TOO_LARGE", () -> client.readOwnInvoice("x".repeat(5000)));
     }
 
     @Test

@@ -55,7 +55,7 @@ class LeaseTest extends WithNode {
         Programs.waitUntil(() -> losses.get() > 0);
         assertFails(LeaseLost.class, "not renewed", lease::close);
         ChargeRequest request = invoice(id).lease(lease).build();
-        assertThrows(LeaseLost.class, () -> client.chargeOnce(request, this::pay));
+        assertThrows(LeaseLost.class, () -> client.charge(request, this::pay));
         assertEquals(1, losses.get());
     }
 
@@ -89,12 +89,12 @@ class LeaseTest extends WithNode {
                 .inFlight(SECOND)
                 .keysHonoured(Duration.ofDays(1))
                 .lookUp(attempt -> new NoPayment());
-        client.chargeOnce(request.build(), permission -> null);
+        client.charge(request.build(), permission -> null);
         String key = relay.awaitRequest("finish").text("key");
         try (Lease lease = client.lease(id).acquire()) {
             assertEquals(new OpenAttempt(key, 1), lease.openAttempt());
             assertThrows(IllegalArgumentException.class, () -> invoice("other").lease(lease));
-            Programs.waitUntil(() -> client.chargeOnce(request.lease(lease).build(), permission -> {
+            Programs.waitUntil(() -> client.charge(request.lease(lease).build(), permission -> {
                 assertTrue(permission.continued());
                 assertEquals(lease.token(), permission.token());
                 return pay(permission);

@@ -6,6 +6,8 @@ import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.nio.charset.StandardCharsets;
 import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Semaphore;
 
@@ -20,6 +22,9 @@ final class MockNode implements AutoCloseable {
 
     /** Each request of {@link #heldRoute} takes one permit before its response. */
     final Semaphore permits = new Semaphore(0);
+
+    /** The routes that fail, each with its status. */
+    final Map<String, Integer> statuses = new ConcurrentHashMap<>();
 
     volatile String heldRoute = "";
     /** The node says that it is full to each request for this invoice. */
@@ -36,6 +41,10 @@ final class MockNode implements AutoCloseable {
 
     String url() {
         return "http://127.0.0.1:" + server.getAddress().getPort();
+    }
+
+    List<String> requests() {
+        return List.copyOf(requests);
     }
 
     List<String> requests(String route) {
@@ -66,7 +75,9 @@ final class MockNode implements AutoCloseable {
                 permits.acquireUninterruptibly();
             }
             exchange.getResponseHeaders().add(Transport.LEDGER_HEADER, LEDGER);
-            if (isFull) {
+            if (statuses.containsKey(route)) {
+                Provider.respond(exchange, statuses.get(route), "{}");
+            } else if (isFull) {
                 exchange.getResponseHeaders().add("Retry-After", "1");
                 Provider.respond(exchange, 503, "{\"code\": \"unavailable\"}");
             } else if (route.equals("begin")) {

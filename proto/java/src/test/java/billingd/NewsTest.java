@@ -37,7 +37,7 @@ class NewsTest extends WithNode {
         assertEnd(4900, false);
         var day = new PaymentDay(midnight, Instant.parse("2026-01-09T23:59:59.999Z"));
         client.reportPayment(id, back, null, midnight, day);
-        assertTrue(client.getOwnInvoice(id).needsPerson());
+        assertTrue(client.readOwnInvoice(id).invoice().needsPerson());
     }
 
     @Test
@@ -97,16 +97,16 @@ class NewsTest extends WithNode {
     void aReturnUnderThePaymentsIdIsListed() throws Exception {
         payFirst();
         deliver(event(new Returned(paymentId, paymentId, 4900), -4900));
-        assertTrue(client.getOwnInvoice(id).needsPerson());
+        assertTrue(client.readOwnInvoice(id).invoice().needsPerson());
     }
 
     @Test
     void aLookUpsReturnGoesAsNewsWhichOlderNodesTakeToo() throws Exception {
         loseReply(4900);
-        String key = client.getOwnInvoice(id).state().key();
+        String key = client.readOwnInvoice(id).invoice().state().key();
         books.add(-4900L);
         assertEquals(ChargeReason.NEEDS_PERSON, reasonAfter(new Returned(paymentId, "dp_1", 4900)));
-        assertEquals(key, relay.awaitRequest("report-payment").text("reference"));
+        assertEquals(key, relay.awaitRequest("answer-look-up").text("key"));
         assertEnd(0, true);
     }
 
@@ -125,15 +125,6 @@ class NewsTest extends WithNode {
         Programs.waitUntil(() -> reasonAfter(stolen) != ChargeReason.OUTCOME_UNKNOWN);
         assertEquals(ChargeReason.NEEDS_PERSON, reasonAfter(stolen));
         assertEnd(0, true);
-    }
-
-    @Test
-    void anOlderNodesRefusalOfAReversalNamesTheUpgrade() {
-        Refused refused = Refused.of(new Json()
-                .put("code", "invalid_request")
-                .put("detail", "unknown variant `reversed`, expected one of `succeeded`"));
-        assertEquals("UNIMPLEMENTED", refused.reason());
-        assertTrue(refused.getMessage().contains("upgrade"), refused.getMessage());
     }
 
     private void payFirst() throws Exception {
@@ -193,7 +184,7 @@ class NewsTest extends WithNode {
 
     /** Both the provider and the ledger must have {@code heldMinor}. */
     private void assertEnd(long heldMinor, boolean needsPerson) {
-        OwnInvoice invoice = client.getOwnInvoice(id);
+        OwnInvoice invoice = client.readOwnInvoice(id).invoice();
         assertEquals(heldMinor, books.stream().mapToLong(Long::longValue).sum());
         assertEquals(heldMinor, invoice.paidMinor() - invoice.refundedMinor());
         assertEquals(needsPerson, invoice.needsPerson());

@@ -21,7 +21,7 @@ class NodeTest {
                     .findAny()
                     .orElseThrow();
             ChargeRequest request = WithNode.invoice("inv-1").build();
-            assertTrue(node.client().chargeOnce(request, permission -> new Charged()).isPaid());
+            assertTrue(node.client().charge(request, permission -> new Charged()).isPaid());
             assertTrue(node.ledger().startsWith("shop."));
         }
         assertFalse(Files.exists(node.log().getParent()));

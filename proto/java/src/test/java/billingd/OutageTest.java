@@ -40,24 +40,6 @@ class OutageTest extends WithNode {
     }
 
     @Test
-    void aNodeOfVersion07IsAskedAgainWithoutTheName() throws Exception {
-        try (var old = new ScriptedNode("old");
-                Client named = patient(old.url()).provider("acme").build()) {
-            var charging = Threads.POOL.submit(() -> named.charge(invoice(id).build(), this::pay));
-            old.answer(400, """
-                    {"code": "invalid_request", "detail": "unknown field `provider`, expected"}""");
-            try (var second = old.awaitRequest()) {
-                String body = new String(second.getRequestBody().readAllBytes(), "UTF-8");
-                second.getResponseHeaders().add(Transport.LEDGER_HEADER, "old");
-                Provider.respond(second, 409, """
-                        {"code": "no_permission", "state": {"reason": "paid"}}""");
-                assertFalse(body.contains("provider"), body);
-            }
-            assertTrue(charging.get().isPaid());
-        }
-    }
-
-    @Test
     void aWrongNameIsRefusedAtOnce() {
         for (String name : List.of("", "two words", "\u00e9", "x".repeat(65))) {
             assertThrows(IllegalArgumentException.class, () -> patient(relay.url()).provider(name));

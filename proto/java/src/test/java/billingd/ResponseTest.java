@@ -81,7 +81,7 @@ class ResponseTest extends WithNode {
     }
 
     @Test
-    void theNodesAdviceIsPassedOnAndAnOldNodeGetsDefaults() {
+    void theNodesAdviceIsPassedOnAndAnUnpaidInvoiceAlwaysHasSome() {
         assertEquals("PT1.5S false", advice("'held', 'call_again_in_ms': 1500"));
         assertEquals("null true", advice("'paid', 'needs_person': true"));
         assertEquals("null false", advice("'cancelled'"));

@@ -9,7 +9,7 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 
-/** A node that takes requests, and leaves each answer to the test. */
+/** A node that passes the client's check, and leaves each further answer to the test. */
 final class ScriptedNode implements AutoCloseable {
     private final BlockingQueue<HttpExchange> requests = new LinkedBlockingQueue<>();
     private final HttpServer server = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
@@ -17,7 +17,7 @@ final class ScriptedNode implements AutoCloseable {
 
     ScriptedNode(String ledger) throws IOException {
         this.ledger = ledger;
-        server.createContext("/", requests::add);
+        server.createContext("/", this::take);
         server.start();
     }
 
@@ -42,5 +42,16 @@ final class ScriptedNode implements AutoCloseable {
     @Override
     public void close() {
         server.stop(0);
+    }
+
+    private void take(HttpExchange request) throws IOException {
+        if (!"after=now".equals(request.getRequestURI().getRawQuery())) {
+            requests.add(request);
+            return;
+        }
+        try (request) {
+            request.getResponseHeaders().add(Transport.LEDGER_HEADER, ledger);
+            Provider.respond(request, 200, "{\"events\": []}");
+        }
     }
 }

@@ -22,7 +22,7 @@ class StoppingTest extends WithNode {
             Client client = patient(arguments[0]).build();
             ExecutorService pool = Executors.newSingleThreadExecutor();
             ChargeRequest request = invoice(arguments[1]).build();
-            pool.submit(() -> client.chargeOnce(request, permission -> new Charged()));
+            pool.submit(() -> client.charge(request, permission -> new Charged()));
             System.in.read();
             pool.shutdownNow();
             pool.awaitTermination(Programs.PATIENCE.toSeconds(), TimeUnit.SECONDS);
@@ -60,7 +60,7 @@ class StoppingTest extends WithNode {
         Thread.currentThread().interrupt();
         assertThrows(Interrupted.class, () -> charge(this::pay));
         assertTrue(Thread.interrupted());
-        assertFails(Refused.class, "NOT_FOUND", () -> client.getOwnInvoice(id));
+        assertFails(Refused.class, "NOT_FOUND", () -> client.readOwnInvoice(id));
     }
 
     @Test
@@ -91,12 +91,12 @@ class StoppingTest extends WithNode {
 
     @Test
     void aFunctionThatClosesItsClientIsStillReported() throws Exception {
-        ChargeResult result = charge(permission -> {
+        ChargeResponse result = charge(permission -> {
             assertFalse(client.drain());
             client.close();
             return pay(permission);
         });
         assertTrue(result.isPaid());
-        assertFails(IllegalStateException.class, "closed", () -> client.getOwnInvoice(id));
+        assertFails(IllegalStateException.class, "closed", () -> client.readOwnInvoice(id));
     }
 }

@@ -74,26 +74,30 @@ abstract class WithNode {
         return failure;
     }
 
-    Outcome pay(Permission permission) {
+    SendOutcome pay(Permission permission) {
         books.add(permission.amountMinor());
         return new Charged(newId());
     }
 
-    ChargeResult charge(SendFunction send) throws Exception {
-        return client.chargeOnce(invoice(id).build(), send);
+    ChargeResponse charge(ChargeFunction send) throws Exception {
+        return client.charge(invoice(id).build(), send);
     }
 
-    ChargeResult chargeWith(Client other) throws Exception {
-        return other.chargeOnce(invoice(id).build(), this::pay);
+    ChargeResponse chargeWith(Client other) throws Exception {
+        return other.charge(invoice(id).build(), this::pay);
+    }
+
+    static ChargeReason reasonOf(String id) {
+        return node.client().readOwnInvoice(id).invoice().state().reason();
     }
 
     /** Asserts that the invoice is free, and that another instance charges it once. */
     void assertOtherInstanceCollects() throws Exception {
         try (Client other = patient(node.endpoint()).build()) {
-            assertEquals(ChargeReason.NOT_BEFORE, other.getOwnInvoice(id).state().reason());
+            assertEquals(ChargeReason.NOT_BEFORE, reasonOf(id));
             Programs.waitUntil(() -> chargeWith(other).isPaid());
             assertEquals(List.of(4900L), books);
-            assertFalse(other.getOwnInvoice(id).needsPerson());
+            assertFalse(other.readOwnInvoice(id).invoice().needsPerson());
         }
     }
 }
