@@ -34,8 +34,7 @@ pub const LEADER_ADDRESS: &str = "billing-leader-address";
 pub const FOLDER_ID: &str = "billing-folder-id";
 /// A call to `/cluster-of/FOLDER_ID/SERVICE/METHOD` is served only by the cluster that has this
 /// folder. A node that knows another folder under that node id answers FAILED_PRECONDITION. One that
-/// cannot tell answers UNIMPLEMENTED, as do nodes before version 0.4, which would ignore a condition
-/// in the metadata.
+/// cannot tell answers UNIMPLEMENTED.
 pub const CLUSTER_OF: &str = "/cluster-of/";
 /// Metadata of a call: the name of the ledger that it is meant for. A node of another ledger answers
 /// FAILED_PRECONDITION. Also metadata of each response and error: the name of the node's ledger.

@@ -18,8 +18,7 @@ use tonic::{Request, Status};
 use super::codec;
 use super::types::Vote;
 
-/// The gRPC metadata of an append stream with an [`Acknowledgement`]. The first release neither
-/// sends nor reads it.
+/// The gRPC metadata of an append stream with an [`Acknowledgement`].
 const ACKNOWLEDGEMENT_KEY: &str = "billing-reached-bin";
 
 /// The last entry that a node acknowledged to the leader with this vote.

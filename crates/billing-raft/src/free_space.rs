@@ -9,8 +9,7 @@ use billing_store::DiskSpace;
 use parking_lot::Mutex;
 use tonic::metadata::{MetadataMap, MetadataValue};
 
-/// The metadata of an answer. Absent: there is enough free space. The first releases neither send
-/// nor read it.
+/// The metadata of an answer. Absent: there is enough free space.
 const FREE_SPACE_KEY: &str = "billing-disk-room";
 const LOW: &str = "low";
 const NONE: &str = "none";

@@ -22,6 +22,7 @@ pub mod log;
 pub mod messages;
 pub mod network;
 mod observer;
+pub mod peer_releases;
 pub mod pieces;
 mod progress;
 mod replay;

@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use billing_core::limits;
 use billing_env::{Env, within};
 use billing_proto::raft::Payload;
 use billing_proto::raft::raft_service_client::RaftServiceClient;
@@ -17,21 +16,18 @@ use billing_tls::{HandshakeError, Tls};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use tonic::metadata::{BinaryMetadataValue, MetadataMap, MetadataValue};
+use tonic::metadata::{BinaryMetadataValue, MetadataMap};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
 use super::codec;
 use super::folders::{FolderId, Folders};
+use super::peer_releases::announce_release;
 
 /// Largest message accepted from another node. Appends and pieces of snapshots stay far below it.
 pub const PEER_MESSAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The gRPC metadata with a caller's introduction.
 pub const INTRODUCTION: &str = "billing-introduction-bin";
-/// The gRPC metadata with the release of a caller, or of the node that answers a hello. The first
-/// release ignores it and sends none.
-const RELEASE: &str = "billing-release";
-const FIRST_RELEASE: u32 = 1;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const KEEP_ALIVE_EVERY: Duration = Duration::from_millis(500);
@@ -267,22 +263,9 @@ impl Link {
         request
             .metadata_mut()
             .insert_bin(INTRODUCTION, self.introduction.clone());
-        add_release(request.metadata_mut());
+        announce_release(request.metadata_mut());
         request
     }
-}
-
-/// Adds this program's release to the metadata of a call or an answer.
-pub fn add_release(metadata: &mut MetadataMap) {
-    metadata.insert(RELEASE, MetadataValue::from(limits::RELEASE));
-}
-
-/// The release that the sender of a call or an answer has named. 1 if it has named none.
-pub fn release(metadata: &MetadataMap) -> u32 {
-    metadata
-        .get(RELEASE)
-        .and_then(|value| value.to_str().ok()?.parse().ok())
-        .unwrap_or(FIRST_RELEASE)
 }
 
 /// Encodes `value` as the body of a message. `label` names it in errors.
@@ -328,16 +311,6 @@ mod tests {
         fn listen(&self, _address: &str) -> BoxFuture<'static, io::Result<Box<dyn Listener>>> {
             Box::pin(pending())
         }
-    }
-
-    #[test]
-    fn a_node_that_names_no_release_is_of_the_first_one() {
-        let mut metadata = MetadataMap::new();
-        assert_eq!(release(&metadata), FIRST_RELEASE);
-        add_release(&mut metadata);
-        assert_eq!(release(&metadata), limits::RELEASE);
-        metadata.insert(RELEASE, MetadataValue::from_static("none"));
-        assert_eq!(release(&metadata), FIRST_RELEASE);
     }
 
     #[tokio::test]

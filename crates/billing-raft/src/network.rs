@@ -32,6 +32,7 @@ use super::fail_stop::FailStop;
 use super::free_space::PeerFreeSpace;
 use super::links::{Lane, Link, Links, body, payload};
 use super::messages::{AppendAnswer, VoteMessage};
+use super::peer_releases::PeerReleases;
 use super::restored_peers::LatestRestore;
 use super::snapshot::{Snapshot, SnapshotDescription, SnapshotFile, SnapshotHeader};
 use super::transfers::Transfers;
@@ -67,6 +68,7 @@ pub struct Network {
     pub transfers: Transfers,
     pub acknowledged: Acknowledgements,
     pub peer_free_space: PeerFreeSpace,
+    pub peer_releases: PeerReleases,
     pub silence: Silence,
     pub election_delay: ElectionDelay,
     pub latest_restore: LatestRestore,
@@ -181,7 +183,10 @@ impl PeerClient {
         done.unwrap_or_else(|_| Err(self.timeout(action, limit)))
     }
 
+    /// Fails for a node of a version that is too old, so that it gives no vote and gets no entry.
     fn link(&self) -> Rpc<Link> {
+        let releases = &self.network.peer_releases;
+        releases.check(self.target).map_err(failure)?;
         self.link.clone().map_err(failure)
     }
 
@@ -232,26 +237,6 @@ impl PeerClient {
         let answer = async { call(link, request).await.map_err(failure) };
         let response = self.within(limit, action, answer).await?;
         body(label, response.get_ref()).map_err(failure)
-    }
-}
-
-/// Reads a request of an append stream. Refuses one whose commit is from a later leadership than
-/// its vote.
-///
-/// A leader before version 0.5 checks that it still leads, and reads the commit afterwards. If that
-/// thread stalls in between while the node loses the leadership and wins a later one, the request
-/// has the old vote and the new commit. A follower of the old leadership would then apply entries
-/// that were replaced. A leader publishes only commits of its own entries, so the commit of such a
-/// request always names the later leadership. The check stays while such a leader can be a member.
-pub fn append_request(message: &Payload) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
-    let request: AppendEntriesRequest<TypeConfig> = body("append", message)?;
-    match request.leader_commit {
-        Some(commit) if commit.leader_id > request.vote.leader_id => {
-            let why = "its commit is from a later leadership than its vote";
-            tracing::warn!(%commit, vote = %request.vote, "an append is refused: {why}");
-            Err(Status::aborted(why))
-        }
-        Some(_) | None => Ok(request),
     }
 }
 
@@ -551,7 +536,7 @@ mod tests {
     use openraft::EntryPayload;
 
     use super::*;
-    use crate::types::{Entry, LeaderId, LogId, log_id_at as at};
+    use crate::types::{Entry, log_id_at as at};
 
     /// An append from the leader of `term` with `entries` after entry 7, committed up to `commit`.
     fn append(term: u64, entries: u64, commit: u64) -> AppendEntriesRequest<TypeConfig> {
@@ -575,25 +560,6 @@ mod tests {
             })
             .collect()
             .await
-    }
-
-    #[test]
-    fn an_append_with_the_commit_of_a_later_leadership_is_refused() -> Result<(), Status> {
-        let commits = [
-            (None, true),
-            (Some((2, 3)), true),
-            (Some((3, 1)), true),
-            (Some((3, 2)), false),
-            (Some((5, 1)), false),
-        ];
-        for (leader, accepted) in commits {
-            let mut request = append(3, 1, 7);
-            request.leader_commit =
-                leader.map(|(term, node_id)| LogId::new(LeaderId { term, node_id }, 8));
-            let read = append_request(&payload("append", &request)?);
-            assert_eq!(read.is_ok(), accepted, "a commit of {leader:?}");
-        }
-        Ok(())
     }
 
     #[test]

@@ -123,8 +123,7 @@ struct Members<'a> {
     /// The operator's addresses, then the client addresses from the members' status. From the
     /// joining node's machine, a client address may lead to another cluster.
     addresses: Vec<String>,
-    /// The data folder of the last member that answered. `None` with nodes before version 0.4,
-    /// whose addresses are called unchecked.
+    /// The data folder of the last member that answered. `None` until one has.
     folder_id: Option<String>,
 }
 
@@ -174,7 +173,7 @@ impl<'a> Members<'a> {
         Ok(ClusterServiceClient::with_origin(channel, origin))
     }
 
-    /// Asks one member for its tokens and CAs. `None`: it does not tell, as before version 0.5.
+    /// Asks one member for its tokens and CAs. `None`: it does not tell.
     async fn accepted_at(&self, address: &str) -> Result<Option<Accepted>, Status> {
         let (channel, origin) = self.connect(address)?;
         let mut client = NodeServiceClient::with_origin(channel, origin);
@@ -182,7 +181,6 @@ impl<'a> Members<'a> {
         match within(&*self.env.clock, STATUS_TIMEOUT, asked).await {
             Some(Ok(answer)) => Accepted::from_answer(answer.into_inner())
                 .map_err(|error| Status::internal(error.to_string())),
-            Some(Err(status)) if status.code() == Code::Unimplemented => Ok(None),
             Some(Err(status)) => Err(status),
             None => Err(Status::deadline_exceeded("no answer in time")),
         }
@@ -257,8 +255,7 @@ impl<'a> Members<'a> {
         })
     }
 
-    /// The cluster's name, from the first address in `--cluster` that tells it. A node before
-    /// version 0.5 does not.
+    /// The cluster's name, from the first address in `--cluster` that answers.
     async fn cluster_name(&self) -> Option<String> {
         for address in self.given {
             let channel = channel(self.env, &self.credentials, address).ok()?;

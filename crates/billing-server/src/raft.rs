@@ -7,8 +7,9 @@ pub use billing_raft::{
 
 pub(crate) use billing_raft::{
     Raft, acknowledgements, archivist, build, clock, codec, election_delay, fail_stop, folders,
-    free_space, links, log, messages, network, pieces, replica, restore, restored_peers, runtime,
-    snapshot, snapshot_schedule, state_machine, succession, transfers, types, waiters,
+    free_space, links, log, messages, network, peer_releases, pieces, replica, restore,
+    restored_peers, runtime, snapshot, snapshot_schedule, state_machine, succession, transfers,
+    types, waiters,
 };
 
 /// The version of all formats on disk and between nodes. An older binary refuses a newer one.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use billing_access::{Access, OperatorListener, OperatorToken};
+use billing_core::Ledger;
 use billing_env::{Env, Listener};
 use billing_proto::status::NO_MAJORITY;
 use billing_rpc::{
@@ -18,7 +19,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::node::bounds::{WATCH_LAG_MAX, WATCHERS_MAX};
-use crate::node::{CallError, Consistency, Node};
+use crate::node::{CallError, Consistency, Node, awaits_upgrade};
 use crate::raft::runtime::spawn;
 use crate::readiness::STARTING;
 use crate::services::{self, Backend, Searches, Watchers};
@@ -237,14 +238,9 @@ async fn check_health(env: Env, node: Node, health: Health, readiness: watch::Se
             logged = Some((status.role, leader));
             tracing::info!(role = ?status.role, term = status.term, leader, "role");
         }
-        let able = node
-            .read(Consistency::Linearizable, |ledger| {
-                ledger.ledger_id().is_some()
-            })
-            .await;
+        let able = node.read(Consistency::Linearizable, readiness_of).await;
         let able = match able {
-            Ok((true, _)) => Ok(()),
-            Ok((false, _)) => Err("the cluster is not bootstrapped yet"),
+            Ok((ready, _)) => ready,
             Err(_) if status.receiving.is_some() => Err("the node is receiving a snapshot"),
             Err(_) if leader.is_none() => Err("the node knows no leader"),
             Err(CallError::NotApplied { reason }) if reason.starts_with(NO_MAJORITY) => {
@@ -265,5 +261,15 @@ async fn check_health(env: Env, node: Node, health: Health, readiness: watch::Se
                 CHECK_EVERY_DOWN
             })
             .await;
+    }
+}
+
+fn readiness_of(ledger: &Ledger) -> Readiness {
+    if ledger.ledger_id().is_none() {
+        Err("the cluster is not bootstrapped yet")
+    } else if awaits_upgrade(ledger) {
+        Err("the upgrade is not finished: start every member with this version, or remove it")
+    } else {
+        Ok(())
     }
 }

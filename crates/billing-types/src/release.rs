@@ -3,8 +3,7 @@
 //! A release gets a number if it adds something that older nodes cannot read: a command, a variant
 //! or a field of an extension. Nodes use the addition once all of them run that release.
 //!
-//! A node stops at a `FinishUpgrade` to a release that it does not know. A node of 0.2 does not
-//! check that. So the leader proposes `StartRelease`, which such a node cannot read.
+//! A node stops at a log entry that starts a release which it does not know.
 
 /// The newest formats of one release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,7 +15,7 @@ pub struct Formats {
 }
 
 /// Release 1 first. Lower format numbers were never released. The formats and rules of releases
-/// 1 to 7 are frozen: a change needs a new entry.
+/// 1 to 8 are frozen: a change needs a new entry.
 const RELEASES: &[Formats] = &[
     // 1: version 0.1.
     Formats {
@@ -102,6 +101,10 @@ pub const OUTAGES: u32 = 8;
 
 /// The first release in which every change of an own invoice has an audit record.
 pub const EVENTS: u32 = 8;
+
+/// The oldest release that this program works with. A node refuses older nodes, and serves a ledger
+/// of an older release only once it has upgraded it.
+pub const OLDEST_SERVED: u32 = 8;
 
 /// The newest release that this program understands.
 pub const RELEASE: u32 = RELEASES.len() as u32;

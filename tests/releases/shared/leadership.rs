@@ -1,5 +1,5 @@
 //! An old and a new node elect each other, and hand the leadership to each other. The third node is
-//! down meanwhile, so every majority needs the answers of both versions. `upgrade.rs` runs this.
+//! down meanwhile, so every majority needs the answers of both versions.
 
 use std::{
     path::Path,
@@ -41,7 +41,7 @@ pub async fn make_leader(cluster: &Cluster, id: usize) -> Result<()> {
 
 /// Commits a log entry: submits an invoice that never becomes due.
 async fn commit_entry(cluster: &Cluster, name: &str) -> Result<()> {
-    // `upgrade.rs` compares no invoice with this prefix with the provider's charges.
+    // The worker's test compares no invoice with this prefix with the provider's charges.
     let mut not_due = invoice(format!("settled-{name}"), "solvent", 700);
     not_due.due_at = Some(prost_types::Timestamp::date(2200, 1, 1)?);
     wait_until("the invoice is submitted", TIMEOUT, async || {

@@ -1,7 +1,6 @@
 //! The steps of an upgrade from a released version, in a cluster of three nodes.
 
 use std::{
-    env,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -18,22 +17,9 @@ const KILLED: usize = 1;
 /// An unoptimized node needs seconds for a backup of this ledger.
 pub const CTL_TIMEOUT: &str = "--timeout=2m";
 
-/// The releases that `UPGRADE_FROM` names: a version, a commit or `all`. By default, the newest.
-pub fn selected_releases() -> Result<Vec<&'static Release>> {
-    let selected: Vec<&Release> = match env::var("UPGRADE_FROM").unwrap_or_default().as_str() {
-        "" => RELEASES.last().into_iter().collect(),
-        "all" => RELEASES.iter().collect(),
-        name => RELEASES
-            .iter()
-            .filter(|release| release.is_named(name))
-            .collect(),
-    };
-    let versions = RELEASES.each_ref().map(|release| release.version);
-    ensure!(
-        !selected.is_empty(),
-        "UPGRADE_FROM is `all` or one of {versions:?}"
-    );
-    Ok(selected)
+/// The only release from which a cluster is upgraded node by node.
+pub fn last_release() -> Result<&'static Release> {
+    RELEASES.last().context("no release")
 }
 
 /// Stops node `id`, and starts it with this `billingd`. `None`: today's.

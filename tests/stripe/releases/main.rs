@@ -7,8 +7,7 @@ mod shared;
 
 mod dev;
 mod flags;
-mod instalments;
+mod old_programs;
 mod openapi;
 mod output;
 mod rust_items;
-mod upgrade;

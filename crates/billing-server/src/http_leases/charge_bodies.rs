@@ -100,7 +100,7 @@ pub struct Permission {
     /// An earlier holder may have sent the same key. Only with `keys_honoured_ms`.
     continued: bool,
     /// 20 capital letters and digits, derived from the key. With `sends_reference`, send it in place
-    /// of the key. Without that setting, it is empty while the cluster's leader is older than 0.7.
+    /// of the key.
     reference: String,
 }
 

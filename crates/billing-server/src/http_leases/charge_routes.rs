@@ -6,7 +6,6 @@
 
 use axum::response::Response;
 use billing_proto::status;
-use billing_proto::v1::finish_request::{NotSent, Outcome};
 use billing_proto::v1::{self, begin_response::Answer};
 use futures::TryFutureExt;
 use utoipa_axum::router::OpenApiRouter;
@@ -47,7 +46,6 @@ async fn begin(
     JsonBody(request): JsonBody<BeginRequest>,
 ) -> Result<Response, Problem> {
     let request: v1::BeginRequest = caller.convert("Begin", request)?;
-    let sends_reference = request.sends_reference;
     let mut charges = caller.own_charges();
     let mut state = None;
     let call = charges.begin(caller.request(request));
@@ -56,36 +54,9 @@ async fn begin(
     let begun =
         begun.map_err(|failure| Problem::of_charge(failure).in_state(state.map(Into::into)))?;
     match begun.answer {
-        Some(Answer::Permission(permission))
-            if sends_reference && permission.reference.is_empty() =>
-        {
-            Err(refuse_without_reference(&caller, permission).await)
-        }
         Some(Answer::Permission(permission)) => Ok(json::response(&Permission::from(permission))),
         Some(Answer::Refusal(state)) => Err(Problem::no_permission(state.into())),
         _ => Err(empty_answer()),
-    }
-}
-
-/// Returns the permission of an older leader unused. That leader has ignored `sends_reference`, and
-/// the caller would send its request with an empty reference, by which no look-up finds it.
-async fn refuse_without_reference(caller: &HttpCaller, permission: v1::Permission) -> Problem {
-    let why = "sends_reference needs release 0.7 on all nodes";
-    let not_sent = NotSent {
-        detail: why.to_owned(),
-        ..Default::default()
-    };
-    let request = v1::FinishRequest {
-        key: permission.key,
-        token: permission.token,
-        outcome: Some(Outcome::NotSent(not_sent)),
-        ..Default::default()
-    };
-    let mut charges = caller.own_charges();
-    let call = charges.finish(caller.request(request));
-    match caller.response(call).await {
-        Ok(_) => Problem::new(Code::Refused, why),
-        Err(failure) => Problem::of_charge(failure),
     }
 }
 

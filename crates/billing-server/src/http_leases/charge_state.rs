@@ -51,13 +51,11 @@ pub struct ChargeState {
     #[schema(nullable = false)]
     total_minor: Option<i64>,
     /// When to call `begin` again: at most an hour, and less than the remaining life of an honoured
-    /// key. It is missing with `paid` and `cancelled`, and while the cluster runs version 0.7.
+    /// key. It is missing with `paid` and `cancelled`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     call_again_in_ms: Option<u64>,
-    /// billingd lists the invoice for a person. That can be so with any reason. Version 0.7 does
-    /// not send it.
-    #[schema(required = false)]
+    /// billingd lists the invoice for a person. That can be so with any reason.
     needs_person: bool,
 }
 

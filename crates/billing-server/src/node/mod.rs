@@ -47,6 +47,7 @@ pub use raft_node::LeaderHint;
 pub use read::backup::TakenSnapshot;
 pub use start::StartError;
 pub use status::{Member, NodeStatus, Receiving, Role};
+pub(crate) use upgrade::releases::awaits_upgrade;
 pub(crate) use write::memory_limit::MEMORY_FULL;
 pub use write::proposals::Answer;
 
@@ -118,6 +119,11 @@ impl Node {
     /// The name of the ledger, once this node has applied its bootstrap.
     pub(crate) fn ledger_name(&self) -> Option<String> {
         self.running.node.replica.state().ledger.ledger_name()
+    }
+
+    /// Returns the refusal of a call that must wait for the end of the upgrade.
+    pub(crate) fn upgrade_unfinished(&self) -> CallError {
+        self.running.node.upgrade_unfinished()
     }
 
     /// The name of the cluster. Each restore gives it another one.

@@ -19,6 +19,7 @@ use super::config::NodeConfig;
 use super::counters::NodeCounters;
 use crate::raft::fail_stop::FailStop;
 use crate::raft::links::OwnIntroduction;
+use crate::raft::peer_releases::PeerReleases;
 use crate::raft::replica::Replica;
 use crate::raft::restored_peers::LatestRestore;
 use crate::raft::types::{LeaderId, Membership, Peer, Vote};
@@ -40,8 +41,7 @@ pub(crate) struct RaftNode {
     pub fail_stop: FailStop,
     /// After a restore: the nodes that must answer this one before it may vote.
     pub restore_meeting: RestoreMeeting,
-    /// The release that each other member named in its last call or answer to this node.
-    pub releases: Mutex<BTreeMap<u64, u32>>,
+    pub releases: PeerReleases,
     /// The last cluster time that a leader has named, and this node's clock from before it asked.
     pub leader_time: Mutex<Option<(ClusterTime, BootTime)>>,
     /// On the leader: how long ago each member without a vote last had all committed entries.

@@ -53,6 +53,7 @@ use crate::raft::free_space::PeerFreeSpace;
 use crate::raft::links::{Links, OwnIntroduction, PEER_MESSAGE_BYTES_MAX};
 use crate::raft::log::{APPEND_BYTES_MAX, LogStore};
 use crate::raft::network::{Network, Silence, Stragglers};
+use crate::raft::peer_releases::PeerReleases;
 use crate::raft::replica::Replica;
 use crate::raft::restored_peers::LatestRestore;
 use crate::raft::runtime::spawn;
@@ -131,6 +132,7 @@ pub(super) async fn start(
     let latest_restore = LatestRestore::default();
     let stragglers = Stragglers::default();
     let peer_free_space = PeerFreeSpace::default();
+    let peer_releases = PeerReleases::default();
     let snapshot_schedule = SnapshotSchedule::new(disk.snapshots.clone());
     let election_delay = ElectionDelay::new(env.clock.clone());
     let network = Network {
@@ -141,6 +143,7 @@ pub(super) async fn start(
         transfers: transfers.clone(),
         acknowledged: Acknowledgements::default(),
         peer_free_space: peer_free_space.clone(),
+        peer_releases: peer_releases.clone(),
         silence: silence.clone(),
         election_delay: election_delay.clone(),
         latest_restore: latest_restore.clone(),
@@ -192,7 +195,7 @@ pub(super) async fn start(
         replica,
         fail_stop,
         restore_meeting,
-        releases: Mutex::default(),
+        releases: peer_releases,
         leader_time: Mutex::default(),
         standby_lags: Mutex::default(),
         counters: Default::default(),

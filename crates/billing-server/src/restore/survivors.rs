@@ -11,7 +11,7 @@ use billing_proto::v1::cluster_service_client::ClusterServiceClient;
 use billing_proto::v1::node_service_client::NodeServiceClient;
 use billing_tls::Credentials;
 use futures::future::join_all;
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 
 use crate::join::{channel, is_denied};
 use crate::raft::Peer;
@@ -24,8 +24,7 @@ pub const OR_DISCARD: &str = "or pass --even-if-older to give those entries up";
 /// The last entry of a log or of a backup.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct LogEnd {
-    /// The term and the id of the leader that wrote it. A backup does not record them, and a node
-    /// before version 0.5 does not tell them.
+    /// The term and the id of the leader that wrote it. A backup does not record them.
     pub leader: Option<(u64, u64)>,
     pub index: u64,
 }
@@ -60,7 +59,7 @@ pub struct LostCluster {
 pub enum Answer {
     /// It runs, and has the ledger.
     Runs {
-        /// `None` before version 0.5, or if a ready member does not tell it.
+        /// `None` if a ready member does not tell it.
         cluster: Option<String>,
         is_ready: bool,
         log: LogEnd,
@@ -213,7 +212,7 @@ fn running_member(
     let is_ready = status.not_ready.is_empty() && status.leader_id != 0;
     let replication = match replication {
         Ok(told) => Some(told),
-        Err(error) if is_ready || error.code() == Code::Unimplemented => None,
+        Err(_) if is_ready => None,
         Err(error) => return Answer::Denies(error.message().into()),
     };
     let log = LogEnd {

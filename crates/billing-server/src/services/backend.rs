@@ -24,7 +24,7 @@ use super::watchers::Watchers;
 use super::{caller::Caller, expired, time_left, tokens};
 use crate::node::write::acquire_waiting;
 use crate::node::write::token_check::TokenCheck;
-use crate::node::{Consistency, Node};
+use crate::node::{Consistency, Node, awaits_upgrade};
 
 /// Shared by all services of a node. Cheap to clone.
 #[derive(Clone)]
@@ -280,7 +280,23 @@ impl Backend {
     }
 
     /// Reads the ledger: linearizably, or with `stale_ok` this node's own state, however old.
+    /// Refuses while the ledger [`awaits_upgrade`].
     pub async fn read<T>(
+        &self,
+        stale_ok: bool,
+        read: impl FnOnce(&Ledger) -> T + Send,
+    ) -> Result<Read<T>, Status> {
+        let look = |ledger: &Ledger| (!awaits_upgrade(ledger)).then(|| read(ledger));
+        let read = self.read_status(stale_ok, look).await?;
+        let too_early = || call_failed(self.node.upgrade_unfinished());
+        Ok(Read {
+            value: read.value.ok_or_else(too_early)?,
+            applied_index: read.applied_index,
+        })
+    }
+
+    /// Like [`Backend::read`], for a ledger of any release. `read` must look at no invoice.
+    pub async fn read_status<T>(
         &self,
         stale_ok: bool,
         read: impl FnOnce(&Ledger) -> T + Send,

@@ -1,13 +1,11 @@
 //! BalanceService. `commands.rs` translates the calls that are one command of the ledger.
 
-use billing_core::release::BALANCES;
 use billing_core::{
-    BeginPayment, CustomerId, InvoiceFilter, InvoiceView, Ledger, ProviderAccount, Reference,
-    ScanPage,
+    CustomerId, InvoiceFilter, InvoiceView, Ledger, ProviderAccount, Reference, ScanPage,
 };
 use billing_proto::convert::{status_filter, value_or_none};
 use billing_proto::v1::balance_service_server::BalanceService;
-use billing_proto::{balance, status, v1};
+use billing_proto::{balance, v1};
 use prost::Message;
 use tonic::{Request, Response, Status};
 
@@ -22,6 +20,7 @@ use super::{archived, submission::Submission};
 #[tonic::async_trait]
 impl BalanceService for Services {
     command_calls! {
+        begin_payment(BeginPaymentRequest);
         record_entry(RecordEntryRequest);
         claim_work(ClaimWorkRequest);
         request_charge(RequestChargeRequest);
@@ -39,16 +38,6 @@ impl BalanceService for Services {
             .propose(&self.backend, &actor, rows.collect())
             .await?;
         Ok(Response::new(submission.answer))
-    }
-
-    async fn begin_payment(
-        &self,
-        request: Request<v1::BeginPaymentRequest>,
-    ) -> Result<Response<v1::BeginChargeResponse>, Status> {
-        if self.backend.read(true, Ledger::release_in_use).await?.value < BALANCES {
-            self.check_whole_amount(request.get_ref().clone()).await?;
-        }
-        self.backend.call(request).await
     }
 
     async fn get_balances(
@@ -118,7 +107,7 @@ impl BalanceService for Services {
     ) -> Result<Response<v1::GetLedgerResponse>, Status> {
         let read = self
             .backend
-            .read(request.get_ref().stale_ok, ledger_response);
+            .read_status(request.get_ref().stale_ok, ledger_response);
         let mut response = read.await?.value;
         if let Some(other) = self.backend.node.replaced_by() {
             response.charges_allowed = false;
@@ -127,26 +116,6 @@ impl BalanceService for Services {
             replacement.raft_address = other.address.to_string();
         }
         Ok(Response::new(response))
-    }
-}
-
-impl Services {
-    /// Until the upgrade is finished, the leader proposes a BeginCharge, which has no amount. The
-    /// amount of an invoice cannot change while the caller holds its lease.
-    async fn check_whole_amount(&self, request: v1::BeginPaymentRequest) -> Result<(), Status> {
-        let payment = BeginPayment::try_from(request).map_err(out_of_bounds)?;
-        let bill = |ledger: &Ledger| {
-            if ledger.release_in_use() < BALANCES {
-                ledger.invoice_view(&payment.begin.invoice)?.bill
-            } else {
-                None
-            }
-        };
-        if let Some(bill) = self.backend.read(false, bill).await?.value {
-            let checked = balance::check_whole_amount(&payment, bill.amount.get());
-            checked.map_err(|rejection| status::refused(&rejection))?;
-        }
-        Ok(())
     }
 }
 

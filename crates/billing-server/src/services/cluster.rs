@@ -164,7 +164,7 @@ impl Services {
     /// The status as this node sees it. It may lag behind the leader, and is never forwarded.
     async fn cluster_status(&self) -> Result<v1::GetStatusResponse, Status> {
         let node = self.backend.node.status_without_hash();
-        let read = self.backend.read(true, status_of_ledger).await?;
+        let read = self.backend.read_status(true, status_of_ledger).await?;
         let disk = self.backend.node.disk();
         let micros = |took: Duration| u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         let hash = node.hashes.last();

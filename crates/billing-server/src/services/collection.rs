@@ -1,12 +1,10 @@
 //! CollectionService. `commands.rs` translates the calls that are one command of the ledger.
 
-use billing_core::release::JOURNAL;
 use billing_core::{CollectionFilter, Ledger, PeekWork, SessionId};
 use billing_proto::v1;
 use billing_proto::v1::collection_service_server::CollectionService;
 use tonic::{Request, Response, Status};
 
-use super::backend::Read;
 use super::balance::page_of_balances;
 use super::caller::Caller;
 use super::commands::command_calls;
@@ -32,7 +30,8 @@ impl CollectionService for Services {
     ) -> Result<Response<v1::GetCollectionReportResponse>, Status> {
         let _alone = self.reporting.lock().await;
         let copy = self
-            .read_collection(request.get_ref().stale_ok, Ledger::clone)
+            .backend
+            .read(request.get_ref().stale_ok, Ledger::clone)
             .await?;
         let mut response = v1::GetCollectionReportResponse {
             groups: collection_report::groups(&copy.value, self.backend.node.wall_now()).await,
@@ -61,7 +60,7 @@ impl CollectionService for Services {
             count_from_now(&self.backend.node, ledger, leases_of(&mut page.rows));
             page
         };
-        let read = self.read_collection(wanted.stale_ok, list).await?;
+        let read = self.backend.read(wanted.stale_ok, list).await?;
         Ok(Response::new(page_of_balances(read)))
     }
 
@@ -78,33 +77,11 @@ impl CollectionService for Services {
             let claim_in_ms = ledger.claim_needed_in_ms(&peek)?;
             Some(claim_in_ms.saturating_sub(lag_ms))
         };
-        let claim_in_ms = self.read_collection(false, look).await?.value;
+        let claim_in_ms = self.backend.read(false, look).await?.value;
         let response = v1::PeekWorkResponse {
             should_claim: claim_in_ms == Some(0),
             next_due_in_ms: claim_in_ms.unwrap_or(0),
         };
         Ok(Response::new(response))
-    }
-}
-
-impl Services {
-    /// Reads the ledger. Refuses until the upgrade is finished, because the ledger does not know its
-    /// workers before.
-    async fn read_collection<T>(
-        &self,
-        stale_ok: bool,
-        read: impl FnOnce(&Ledger) -> T + Send,
-    ) -> Result<Read<T>, Status> {
-        let look = |ledger: &Ledger| (ledger.release_in_use() >= JOURNAL).then(|| read(ledger));
-        let Read {
-            value,
-            applied_index,
-        } = self.backend.read(stale_ok, look).await?;
-        let too_early =
-            || Status::unimplemented("this read works once the upgrade of the cluster is finished");
-        Ok(Read {
-            value: value.ok_or_else(too_early)?,
-            applied_index,
-        })
     }
 }

@@ -169,7 +169,7 @@ impl ReportService for Services {
         response.sync_running_ms = u64::try_from(running.as_millis()).unwrap_or(u64::MAX);
         response.found = damage.found;
         response.newest = damage.newest;
-        // Without this flag, the `doctor` of version 0.3 calls any damage repaired.
+        // The `doctor` shows the obstacle only with this flag.
         response.repairing = damage.repairing || damage.log_damaged;
         response.obstacle = if damage.log_damaged {
             let node = self.backend.node.status_without_hash().node;

@@ -43,5 +43,6 @@ mod services {
     mod payment_check;
     mod pipeline;
     mod report;
+    mod upgrade;
     mod watch;
 }

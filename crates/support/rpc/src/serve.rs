@@ -68,7 +68,6 @@ pub type ClusterHandler = Arc<
 pub type RaftHandler = Arc<
     dyn raft::RaftService<
             AppendStream = BoxStream<Payload>,
-            ForwardStream = BoxStream<Payload>,
             RelayStream = BoxStream<Relayed>,
             ReadSnapshotStream = BoxStream<Payload>,
         >,

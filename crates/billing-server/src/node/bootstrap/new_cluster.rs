@@ -88,8 +88,8 @@ pub(crate) async fn run(peers: Arc<Peers>, commands: Arc<Commands>, config: Boot
     propose_bootstrap(&commands, &config, drawn_name(&peers)).await;
 }
 
-/// Puts the new ledger on this release before its first command, so that no client of a new cluster
-/// has to wait for an upgrade.
+/// Puts the new ledger on this release, which its first command needs. The leader does that too, but
+/// only while every member answers.
 async fn finish_upgrade(commands: &Commands) {
     let node = &*commands.node;
     while !upgrade::is_finished(node) && !node.is_closing() {

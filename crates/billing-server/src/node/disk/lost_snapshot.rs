@@ -59,7 +59,7 @@ impl LostSnapshot<'_> {
                     }
                     Err(status) => {
                         tracing::warn!(node, reason = status.message(), "no snapshot was fetched");
-                        if matches!(status.code(), Code::NotFound | Code::Unimplemented) {
+                        if status.code() == Code::NotFound {
                             others.remove(&node);
                         }
                     }

@@ -32,7 +32,7 @@ use crate::node::membership::removal::removed_message;
 use crate::node::raft_node::RaftNode;
 use crate::raft::fail_stop::EndReason;
 use crate::raft::folders::{FolderId, Folders};
-use crate::raft::links::{Introduction, Lane, Link, Links, body, payload, release};
+use crate::raft::links::{Introduction, Lane, Link, Links, body, payload};
 use crate::raft::{Peer, StateHash, restored_peers};
 
 /// A hello is small. A node that does not answer within this is asked again later.
@@ -40,8 +40,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The gRPC metadata with which a standby answers a hello.
 const STANDBY: &str = "billing-standby";
-/// The gRPC metadata of a hello whose sender reads no state hashes. Releases up to 0.7 never send
-/// it, so they get the hashes for their check for divergence.
+/// The gRPC metadata of a hello whose sender reads no state hashes.
 const NO_HASHES: &str = "billing-no-hashes";
 
 /// Advice while a restored ledger is not usable yet: there may be no leader that could add a new
@@ -85,7 +84,7 @@ pub(crate) struct HelloResponse {
     pub wall_ms: u64,
     /// May be empty unless the hello has asked for them.
     pub hashes: Vec<StateHash>,
-    /// Sent as the metadata [`STANDBY`], because earlier releases refuse a longer message.
+    /// Sent as the metadata [`STANDBY`], because a node of 0.8 refuses a longer message.
     #[serde(skip)]
     pub is_standby: bool,
 }
@@ -113,7 +112,7 @@ pub(super) fn contradicted(status: &Status) -> EndReason {
 }
 
 impl Peers {
-    /// Sends a hello to node `to`, and checks its data folder. Records its release, and its folder
+    /// Sends a hello to node `to`, and checks its data folder and its release. Records the folder
     /// if none is known yet. Returns its answer, and how far its wall clock is ahead of this one in
     /// milliseconds.
     pub async fn send_hello(
@@ -147,8 +146,7 @@ impl Peers {
                 status
             }
         })?;
-        let release = release(response.metadata());
-        self.node.record_release(to, release);
+        self.node.check_release(to, response.metadata())?;
         Ok((answer, offset))
     }
 

@@ -1,5 +1,6 @@
-//! The gRPC service for the other nodes of the cluster. Checks the caller's cluster, id and data
-//! folder, then passes the message to openraft or to the part of the node that answers it.
+//! The gRPC service for the other nodes of the cluster. Checks the caller's cluster, id, data
+//! folder and release, then passes the message to openraft or to the part of the node that answers
+//! it.
 
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use billing_proto::raft::{Payload, Relayed};
 use billing_store::{ArchivePosition, LogDisk, SnapshotStore, SnapshotSum, StoreError};
 use futures::StreamExt;
 use openraft::Snapshot;
-use openraft::raft::VoteRequest;
+use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use tokio::sync::watch;
 use tonic::codegen::BoxStream;
 use tonic::{Code, Request, Response, Status, Streaming};
@@ -30,11 +31,12 @@ use crate::raft::acknowledgements::Acknowledgement;
 use crate::raft::archivist::{ArchivePage, Archivist};
 use crate::raft::fail_stop::EndReason;
 use crate::raft::free_space::FreeSpace;
-use crate::raft::links::{Introduction, Lane, add_release, body, introduction, payload, release};
+use crate::raft::links::{Introduction, Lane, body, introduction, payload};
 use crate::raft::messages::{AppendAnswer, VoteMessage};
-use crate::raft::network::append_request;
+use crate::raft::peer_releases::announce_release;
 use crate::raft::snapshot::{SnapshotFile, SnapshotHeader};
 use crate::raft::succession::Succession;
+use crate::raft::types::TypeConfig;
 
 /// The gRPC metadata with which a node says that it compresses its archive, so the upgrade is
 /// finished. The receiver of a snapshot stores the records before its own ledger knows that.
@@ -66,8 +68,7 @@ impl PeerService {
         let who = introduction(request.metadata())?;
         self.peers.check_caller(&who).await?;
         let node = &self.peers.node;
-        let release = release(request.metadata());
-        node.record_release(who.from, release);
+        node.check_release(who.from, request.metadata())?;
         Ok(who)
     }
 
@@ -107,7 +108,6 @@ impl PeerService {
 #[tonic::async_trait]
 impl RaftService for PeerService {
     type AppendStream = Answers;
-    type ForwardStream = Answers;
     type RelayStream = BoxStream<Relayed>;
     type ReadSnapshotStream = Answers;
 
@@ -138,7 +138,7 @@ impl RaftService for PeerService {
             is_standby: node.config.standby,
         };
         let mut response = Response::new(payload("greeting", &answer)?);
-        add_release(response.metadata_mut());
+        announce_release(response.metadata_mut());
         if answer.is_standby {
             response.metadata_mut().insert(STANDBY, 1_u16.into());
         }
@@ -163,7 +163,8 @@ impl RaftService for PeerService {
                 let log = log.clone();
                 let clock = clock.clone();
                 // An error ends this stream, and the leader opens a new one.
-                let request = message.and_then(|message| append_request(&message));
+                let request: Result<AppendEntriesRequest<TypeConfig>, Status> =
+                    message.and_then(|message| body("append", &message));
                 if let Err(status) = &request {
                     tracing::debug!(reason = status.message(), "an append stream ends");
                 }
@@ -260,14 +261,6 @@ impl RaftService for PeerService {
         payload("snapshot answer", &answer).map(Response::new)
     }
 
-    async fn forward(&self, request: Request<Payload>) -> Result<Response<Answers>, Status> {
-        self.check_caller(&request).await?;
-        let parts =
-            forward::serve(&self.peers.node, &self.proposals, request.get_ref(), None).await?;
-        let parts = futures::stream::iter(parts.into_iter().map(Ok));
-        Ok(Response::new(Box::pin(parts)))
-    }
-
     async fn relay(
         &self,
         request: Request<Streaming<Relayed>>,
@@ -286,8 +279,8 @@ impl RaftService for PeerService {
                 // The caller may have been removed since it opened the stream.
                 peers.check_caller(&who).await?;
                 let commands = batch.part.unwrap_or_default();
-                let checks = batch.token_checks;
-                forward::serve(&peers.node, &proposals, &commands, checks.as_ref()).await
+                let checks = batch.token_checks.unwrap_or_default();
+                forward::serve(&peers.node, &proposals, &commands, &checks).await
             })
         })))
     }
@@ -388,8 +381,6 @@ impl PeerService {
             let from_sender = source.0 == sender.from;
             let page = match self.archive_page(source, position).await {
                 Ok(page) => page,
-                // A node of the first release has no archive.
-                Err(status) if from_sender && status.code() == Code::Unimplemented => return Ok(()),
                 Err(status) if from_sender && status.code() != Code::DataLoss => {
                     return Err(status);
                 }

@@ -19,7 +19,7 @@ use crate::raft::bounds::READS_WAITING_MAX;
 use crate::raft::error::CallError;
 use crate::raft::links::{Lane, body, payload};
 
-/// The gRPC metadata with the leader's cluster time. A leader before version 0.4 sends none.
+/// The gRPC metadata with the leader's cluster time.
 const CLUSTER_TIME: &str = "billing-cluster-time";
 
 type Index = Result<u64, CallError>;

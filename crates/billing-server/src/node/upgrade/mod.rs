@@ -29,8 +29,7 @@ pub(crate) async fn run(peers: Arc<Peers>, commands: Arc<Commands>) {
         if is_finished(node) {
             return;
         }
-        // The initial members finish the upgrade of a new cluster before its bootstrap.
-        if leads && node.replica.state().ledger.ledger_id().is_some() {
+        if leads {
             let reason = match outdated_member(&peers).await {
                 Some(reason) => reason,
                 None => match propose(&commands).await {

@@ -6,13 +6,12 @@ use std::sync::Arc;
 
 use billing_core::{Actor, Command};
 use billing_proto::raft::Payload;
-use futures::future::Either;
 use tokio::sync::{Mutex, Semaphore};
 use tonic::Status;
 
 use super::proposals::{Answer, BatchReader, ProposalQueue, QueuedCommand, await_answers, refuse};
 use super::proposer::until_all_permits_free;
-use super::relay::{self, Relay};
+use super::relay::Relay;
 use super::token_check::TokenCheck;
 use crate::node::membership::rules::{Change, ChangeAnswer};
 use crate::node::peers::Peers;
@@ -73,19 +72,11 @@ impl Forwarder {
             let elected = CallError::not_applied("this node has just been elected");
             return refuse(batch, &elected);
         }
-        let mut batch = releases::as_leader_understands(node, leader, batch);
-        let relays = node.release_of(leader) >= Some(relay::FIRST_RELEASE);
-        if !relays {
-            let checked = batch.extract_if(.., |queued| queued.check.is_some());
-            refuse(
-                checked.collect(),
-                &CallError::not_applied("the leader checks no tokens"),
-            );
-        }
+        let batch = releases::as_leader_understands(node, leader, batch);
         if batch.is_empty() {
             return;
         }
-        match self.call(leader, &peer.raft, relays, &batch).await {
+        match self.call(leader, &peer.raft, &batch).await {
             Ok(answers) if answers.len() == batch.len() => {
                 for (queued, answer) in batch.into_iter().zip(answers) {
                     queued.answer(answer);
@@ -103,7 +94,6 @@ impl Forwarder {
         &self,
         leader: u64,
         address: &str,
-        relays: bool,
         batch: &[QueuedCommand],
     ) -> Result<Vec<Answer>, CallError> {
         let mut commands = BatchBytes::for_commands(batch.len());
@@ -113,23 +103,18 @@ impl Forwarder {
         let commands = Payload {
             body: encode_commands(&commands),
         };
+        let checks: Vec<_> = batch.iter().map(|queued| queued.check).collect();
+        let checks = payload("token checks", &checks)
+            .map_err(|status| CallError::not_applied(status.message()))?;
         let mut given_up = pin!(self.given_up(leader));
-        let answered = if relays {
-            let checks: Vec<_> = batch.iter().map(|queued| queued.check).collect();
-            let checks = payload("token checks", &checks)
-                .map_err(|status| CallError::not_applied(status.message()))?;
-            let relay = tokio::select! {
-                biased;
-                relay = self.relay_to(leader, address) => relay.map_err(|status| not_opened(leader, &status))?,
-                why = &mut given_up => return Err(CallError::not_applied(why)),
-            };
-            Either::Left(async move { relay.call(batch.len(), commands, checks).await })
-        } else {
-            Either::Right(self.call_alone(leader, address, commands))
+        let relay = tokio::select! {
+            biased;
+            relay = self.relay_to(leader, address) => relay.map_err(|status| not_opened(leader, &status))?,
+            why = &mut given_up => return Err(CallError::not_applied(why)),
         };
         tokio::select! {
             biased;
-            answered = answered => answered,
+            answered = relay.call(batch.len(), commands, checks) => answered,
             why = given_up => Err(CallError::unknown(why)),
         }
     }
@@ -147,36 +132,6 @@ impl Forwarder {
         let relay = Arc::new(Relay::open(link).await?);
         *last = Some((leader, relay.clone()));
         Ok(relay)
-    }
-
-    /// Sends the commands in a call of their own.
-    async fn call_alone(
-        &self,
-        leader: u64,
-        address: &str,
-        commands: Payload,
-    ) -> Result<Vec<Answer>, CallError> {
-        let mut link = self
-            .peers
-            .links
-            .to(leader, address, Lane::Calls)
-            .map_err(|status| not_opened(leader, &status))?;
-        let request = link.request(commands);
-        let answered = async {
-            let mut parts = link.client.forward(request).await?.into_inner();
-            let mut answers: Vec<Answer> = Vec::new();
-            while let Some(part) = parts.message().await? {
-                answers.extend(body::<Vec<Answer>>("answers", &part)?);
-            }
-            Ok(answers)
-        };
-        answered.await.map_err(|status| {
-            if never_sent(&status) {
-                not_opened(leader, &status)
-            } else {
-                CallError::unknown(format!("node {leader}: {}", status.message()))
-            }
-        })
     }
 
     /// Resolves with the reason when no answer of `leader` is to be expected any more.
@@ -261,13 +216,10 @@ pub(crate) async fn serve(
     node: &RaftNode,
     proposals: &ProposalQueue,
     commands: &Payload,
-    checks: Option<&Payload>,
+    checks: &Payload,
 ) -> Result<Vec<Payload>, Status> {
     let commands: Vec<(Actor, Command)> = body("commands", commands)?;
-    let checks: Vec<Option<TokenCheck>> = match checks {
-        Some(checks) => body("token checks", checks)?,
-        None => Vec::new(),
-    };
+    let checks: Vec<Option<TokenCheck>> = body("token checks", checks)?;
     if commands.len() > BATCH_COMMANDS_MAX {
         let error = CallError::not_applied(format!(
             "{} commands at once, the bound is {BATCH_COMMANDS_MAX}",

@@ -17,7 +17,7 @@ use crate::node::raft_node::RaftNode;
 use crate::raft::error::CallError;
 
 /// The bound that a refusal names, and so the end of its message. It has no [`CallError`] of its
-/// own, because a follower of an older release could not read that.
+/// own, because a follower of 0.8 could not read that.
 pub(crate) const MEMORY_FULL: &str = "bytes of memory in use on the leader (--memory-max), so new \
     invoices are refused until others are paid; nothing was charged or recorded";
 

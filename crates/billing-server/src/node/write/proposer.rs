@@ -183,12 +183,7 @@ fn refuse_until_ready(node: &RaftNode, batch: Vec<QueuedCommand>) -> Vec<QueuedC
     let (first, early): (Vec<_>, Vec<_>) = batch.into_iter().partition(|queued| {
         matches!(
             queued.command,
-            Command::Bootstrap(_)
-                | Command::BootstrapWithin(_)
-                | Command::BootstrapNamed(_)
-                | Command::Restore(_)
-                | Command::FinishUpgrade(_)
-                | Command::StartRelease(_)
+            Command::BootstrapNamed(_) | Command::Restore(_) | Command::StartRelease(_)
         )
     });
     refuse(early, &CallError::not_applied(why));

@@ -20,9 +20,6 @@ use crate::raft::error::CallError;
 use crate::raft::links::{Link, body};
 use crate::raft::runtime::spawn;
 
-/// Leaders of earlier releases take only a call for each batch, and check no tokens.
-pub(in crate::node) const FIRST_RELEASE: u32 = 3;
-
 /// The follower's end. When it is dropped, the leader answers what it has and ends the stream.
 pub(in crate::node) struct Relay {
     batches: mpsc::Sender<Relayed>,

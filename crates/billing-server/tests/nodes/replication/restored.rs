@@ -129,7 +129,7 @@ impl Site {
     }
 }
 
-/// A cluster whose ledger uses `release`. The nodes 1 and 2 serve, and they cannot finish the
+/// A cluster whose ledger uses `release`. The nodes 1 and 2 have a leader, and cannot finish the
 /// upgrade until node 3 is restarted.
 pub async fn without_node_3_at_release(release: u32) -> Result<Cluster> {
     let mut site = Site::new()?;
@@ -149,7 +149,7 @@ pub async fn without_node_3_at_release(release: u32) -> Result<Cluster> {
     site.says(2, "has not met node 1 yet").await?;
     site.cluster.kill(3).await?;
     site.cluster.network.mend();
-    site.serves().await?;
+    site.cluster.leader().await?;
     Ok(site.cluster)
 }
 

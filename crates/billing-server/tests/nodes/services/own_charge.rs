@@ -1,5 +1,5 @@
-//! OwnChargeService on a cluster: followers, a change of the leader, the archive, roles and
-//! upgrades. The stories of billing-core test its rules.
+//! OwnChargeService on a cluster: followers, a change of the leader, the archive and roles. The
+//! stories of billing-core test its rules.
 
 use anyhow::{Context, Result, bail};
 use billing_access::{Identity, Role, TokenFile};
@@ -17,7 +17,6 @@ use v1::ChargeReason;
 
 use super::calls::{failed, out_of_bounds, until_ok};
 use crate::harness::{Cluster, assert_matches};
-use crate::replication::restored::without_node_3_at_release;
 
 impl Cluster {
     pub(super) fn own_charges(&self, at: u64) -> OwnChargeServiceClient<Channel> {
@@ -296,31 +295,5 @@ async fn both_calls_need_both_roles_and_a_permission_belongs_to_its_identity() -
     leases.renew_lease(with_token(&ana, renew)?).await?;
     let state = cluster.finish_own(at, with_token(&ana, report)?).await?;
     assert_eq!(state.reason(), ChargeReason::Paid);
-    cluster.stop_all().await
-}
-
-#[tokio::test]
-#[ignore = "long"]
-async fn neither_call_is_applied_before_release_6() -> Result<()> {
-    let mut cluster = without_node_3_at_release(5).await?;
-    let report = charged("demo.1.inv-7", 0, "pay_1");
-    for at in [1, 2] {
-        let mut charges = cluster.own_charges(at);
-        let begun = charges.begin(begin("inv-7", "ana", 1)).await.err();
-        let finished = charges.finish(report.clone()).await.err();
-        for status in [begun, finished] {
-            assert_matches!(
-                status.map(Failure::from),
-                Some(Failure::NotApplied(why)) if why.message().contains("once the upgrade")
-            );
-        }
-    }
-    failed(cluster.view(1, "inv-7").await, Code::NotFound, "");
-
-    cluster.restart(3).await?;
-    until_ok("the upgrade is finished", async || {
-        cluster.finish_own(1, report.clone()).await
-    })
-    .await?;
     cluster.stop_all().await
 }

@@ -1,5 +1,5 @@
-//! The Rust client's look-ups and news on a real node, the roles of OwnPaymentService, and a cluster
-//! that is not upgraded to release 7. The stories of billing-core test the rules.
+//! The Rust client's look-ups and news on a real node, and the roles of OwnPaymentService. The
+//! stories of billing-core test the rules.
 
 use std::future::{pending, ready};
 use std::panic::AssertUnwindSafe;
@@ -12,14 +12,13 @@ use billing_client::{
     PaymentFailure, PaymentNews, Permission, Rejection, Token, is_denied, v1,
 };
 use billing_env::Env;
-use billing_testkit::harness::{TIMEOUT, wait_until};
+use billing_testkit::harness::TIMEOUT;
 use futures::FutureExt;
 use tokio::time::{sleep, timeout};
 use v1::ChargeReason::{NeedsPerson, NotBefore, OutcomeUnknown, Paid, Pending};
 
-use super::application::{AnyError, TOTAL_MINOR, needing_person, own_charge, pay, status_of};
+use super::application::{AnyError, TOTAL_MINOR, needing_person, own_charge, pay};
 use crate::harness::{CLIENTS, Cluster, Fault, assert_matches, settle};
-use crate::replication::restored::without_node_3_at_release;
 
 const SECOND: Duration = Duration::from_secs(1);
 const DAY: Duration = Duration::from_secs(86_400);
@@ -319,49 +318,5 @@ async fn news_needs_both_roles_and_a_persons_word_needs_an_operator() -> Result<
     denied(shop.resolve_by_export(export.clone()).await);
     let state = operator.resolve_by_export(export).await?;
     assert_eq!((state.reason(), state.wait_ms), (NotBefore, 0));
-    cluster.stop_all().await
-}
-
-#[tokio::test]
-#[ignore = "long"]
-async fn an_unfinished_upgrade_charges_by_the_rules_of_release_6() -> Result<()> {
-    let mut cluster = without_node_3_at_release(6).await?;
-    let client = cluster.client()?;
-    client.allow_charges("a test").await?;
-    let grants_in_ms = cluster.status(1).await?.grants_in_ms;
-    sleep(Duration::from_millis(grants_in_ms) + SECOND).await;
-
-    let with_key = own_charge("debit").in_flight(2 * SECOND);
-    let debit = Some(ChargeOutcome::pending("pay_debit", DAY));
-    let result = call(&client, &with_key, debit, None).await?;
-    assert_eq!(result.state.reason(), OutcomeUnknown);
-    let result = call(&client, &with_key, None, None).await?;
-    assert_eq!(result.state.reason(), OutcomeUnknown);
-    assert_eq!(result.state.look_up_ticket, "");
-
-    assert_matches!(
-        call(&client, &looked_up("inv-7"), None, None).await,
-        Err(ChargeError::NotBegun(Failure::NotApplied(why)))
-            if why.message().contains("once the upgrade")
-    );
-    let news = PaymentNews::succeeded("debit", "pay_debit", None).reference(&result.state.key);
-    assert_matches!(
-        client.report_payment(news.clone()).await,
-        Err(Failure::NotApplied(why)) if why.message().contains("once the upgrade")
-    );
-    pay(&client, "january", "pay_1").await?;
-    pay(&client, "february", "pay_1").await?;
-    sleep(2 * SECOND).await;
-    assert_eq!(needing_person(&client).await?, ["debit"]);
-
-    cluster.restart(3).await?;
-    wait_until("the upgrade is finished", TIMEOUT, async || {
-        Ok(client.report_payment(news.clone()).await.is_ok())
-    })
-    .await?;
-    assert_eq!(status_of(&client, "debit").await?, v1::InvoiceStatus::Paid);
-    pay(&client, "march", "pay_1").await?;
-    sleep(SECOND).await;
-    assert_eq!(needing_person(&client).await?, ["march"]);
     cluster.stop_all().await
 }

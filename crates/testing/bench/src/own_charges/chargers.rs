@@ -171,7 +171,7 @@ impl PlainCalls {
             Answer::Refusal(state) => return check_paid(&state).map(|()| false),
         };
 
-        let mut charged = finish_request::Charged {
+        let charged = finish_request::Charged {
             payment_id: invoice.payment.clone(),
             ..Default::default()
         };

@@ -1,14 +1,13 @@
-//! A cluster is upgraded from a released version node by node, while an old and a new worker run.
-//! `make test-upgrade` runs this test, because it builds the released version first. That is the
-//! newest one, unless `UPGRADE_FROM` is a version, a commit or `all`.
+//! A cluster is upgraded from the last release node by node, while an old and a new worker run.
+//! `make test-upgrade` runs this test, because it builds that release first.
 
-use std::{fmt::Debug, fs, path::Path, process::Command, time::Duration};
+use std::{fs, path::Path, process::Command};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use billing_client::v1::act_request::Action;
 use billing_client::v1::{self, ChargeReason, EntryKind, InvoiceStatus, RecordEntryRequest};
-use billing_client::{ChargeOutcome, Client, Failure, FencingToken, OwnCharge, Rejection};
-use billing_core::release::{BALANCES, DEBTS, JOURNAL, RELEASE};
+use billing_client::{ChargeOutcome, Client, Failure, OwnCharge};
+use billing_core::release::RELEASE;
 use billing_env::VERSION;
 use billing_testkit::{
     books,
@@ -20,9 +19,8 @@ use billing_testkit::{
 use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::shared::{
-    features::{ARCHIVE, LEDGER_NAMES, OWN_CHARGES, Release},
     leadership::{NODE_FLAGS, check_changes_of_leader, make_leader},
-    upgrade::{CTL_TIMEOUT, compare_nodes, go_back, restart_node, restore_with, selected_releases},
+    upgrade::{CTL_TIMEOUT, compare_nodes, go_back, last_release, restart_node, restore_with},
 };
 
 /// How many settled invoices a released node keeps in memory. It archives the older ones.
@@ -32,8 +30,6 @@ const ARCHIVED: usize = 5;
 /// Invoices that are submitted before each restart of a node.
 const PER_RESTART: usize = 60;
 const PAYERS_HEAD: &str = "customer_id,provider_customer,payment_method";
-/// How long a client repeats a call that the test expects to be refused.
-const PATIENCE: Duration = Duration::from_secs(3);
 
 /// An invoice of 10.09 that is declined under the old release, and paid in parts after the upgrade.
 const IN_PARTS: &str = "inv-9";
@@ -160,32 +156,7 @@ impl Upgrade {
         Ok(())
     }
 
-    /// Node `id` leads, and must refuse the call with these words. On a stalled machine, the
-    /// client's deadline may cut its last attempt short. Then the outcome is unknown, and the call
-    /// is repeated.
-    async fn check_refused<T: Debug>(
-        &self,
-        id: usize,
-        words: &str,
-        call: impl AsyncFn(&Client) -> Result<T, Failure>,
-    ) -> Result<()> {
-        make_leader(&self.cluster, id).await?;
-        let client = self.client_of(id, PATIENCE)?;
-        wait_until(
-            &format!("the call is refused with {words:?}"),
-            TIMEOUT,
-            async || match call(&client).await {
-                Err(Failure::Unknown(_)) => Ok(false),
-                Err(Failure::NotApplied(why)) if why.message().contains(words) => Ok(true),
-                // Just after the transfer, the node may not serve yet.
-                Err(Failure::NotApplied(_)) => Ok(false),
-                other => bail!("not refused with {words:?}: {other:?}"),
-            },
-        )
-        .await
-    }
-
-    /// Node 1 is new, and node 3 is old and has balances. Each leads in turn, and the other one
+    /// Node 1 is new, and node 3 is old. Each leads in turn, and the other one
     /// forwards a credit note to it.
     async fn record_credit_notes(&self) -> Result<()> {
         for (leader, follower, due_minor) in [(1, 3, 7_000), (3, 1, 6_000)] {
@@ -193,7 +164,7 @@ impl Upgrade {
             let id = format!("note-{leader}");
             let mut note = RecordEntryRequest::new(NOT_DUE, &id, EntryKind::CreditNote);
             note.amount_minor = 1_000;
-            let client = self.client_of(follower, TIMEOUT)?;
+            let client = self.client_of(follower)?;
             client.record_entry(note).await?;
             let balance = client
                 .get_balance(NOT_DUE, false)
@@ -205,14 +176,14 @@ impl Upgrade {
         Ok(())
     }
 
-    /// Node 1 is new, and node 3 is old and has journals. Each leads in turn, and the other one
+    /// Node 1 is new, and node 3 is old. Each leads in turn, and the other one
     /// forwards to it the undo of a note from [`Self::record_credit_notes`].
     async fn undo_credit_notes(&self) -> Result<()> {
         for (leader, follower, note, due_minor) in
             [(1, 3, "note-3", 7_000), (3, 1, "note-1", 8_000)]
         {
             make_leader(&self.cluster, leader).await?;
-            let client = self.client_of(follower, TIMEOUT)?;
+            let client = self.client_of(follower)?;
             let journal = client.get_balance(NOT_DUE, false).await?.journal;
             let undoable = journal.context("a journal")?.undoable;
             let action = undoable.iter().find(|action| action.entry_id == note);
@@ -225,12 +196,12 @@ impl Upgrade {
         Ok(())
     }
 
-    /// Node 1 is new, and node 3 is old and has own charges. Each leads in turn, and the other one
+    /// Node 1 is new, and node 3 is old. Each leads in turn, and the other one
     /// forwards to it an own charge that is paid, and one whose outcome stays unknown.
     async fn make_own_charges(&mut self) -> Result<()> {
         for (leader, follower) in [(1, 3), (3, 1)] {
             make_leader(&self.cluster, leader).await?;
-            let client = self.client_of(follower, TIMEOUT)?;
+            let client = self.client_of(follower)?;
             let id = format!("own-paid-{leader}");
             let charged = ChargeOutcome::charged(&format!("pay-{id}"));
             let state = charge_own(&client, &id, charged, true).await?;
@@ -242,32 +213,6 @@ impl Upgrade {
             let state = charge_own(&client, &id, unknown, true).await?;
             ensure!(state.reason() == ChargeReason::OutcomeUnknown, "{state:?}");
         }
-        Ok(())
-    }
-
-    /// Node 1 is new, and node 3 is old. A client that sets the ledger's name uses only the nodes
-    /// that can check it. A ledger from before the names has its id as its name.
-    async fn check_ledger_name(&self, release: &Release) -> Result<()> {
-        let ledger = self.client_of(1, TIMEOUT)?.ledger(true).await?;
-        let named = |id, deadline| {
-            let client = Client::builder().endpoints([self.cluster.endpoint(id)]);
-            client
-                .ledger(&ledger.ledger_name)
-                .deadline(deadline)
-                .build()
-        };
-        named(1, TIMEOUT)?.status().await?;
-        if release.number >= LEDGER_NAMES {
-            ensure!(ledger.ledger_name != ledger.ledger_id, "{ledger:?}");
-            named(3, TIMEOUT)?.get_invoice(NOT_DUE, true).await?;
-            return Ok(());
-        }
-        ensure!(ledger.ledger_name == ledger.ledger_id, "{ledger:?}");
-        let unchecked = named(3, PATIENCE)?.get_invoice(NOT_DUE, true).await;
-        ensure!(
-            matches!(&unchecked, Err(why) if why.to_string().contains("does not name its ledger")),
-            "{unchecked:?}"
-        );
         Ok(())
     }
 
@@ -290,64 +235,6 @@ impl Upgrade {
             ensure!(state.reason() == ChargeReason::Paid, "{state:?}");
             self.paid_by_own_charge += 1;
         }
-        Ok(())
-    }
-
-    /// Node 3 is old and has no balances, and node `id` leads. No call for balances may change an
-    /// invoice, and a call that reads balances must answer as the released calls do.
-    async fn check_balances_wait(&self, id: usize) -> Result<()> {
-        let record = async |client: &Client| client.record_entry(part_payment()).await;
-        self.check_refused(id, "upgrade", record).await?;
-        let client = self.client_of(id, TIMEOUT)?;
-        ensure!(client.ledger(false).await?.release < BALANCES);
-
-        let lease = client.acquire(NOT_DUE, "ana", Default::default()).await?;
-        let part = client
-            .begin_payment(NOT_DUE, lease.token(), None, 5_000)
-            .await;
-        ensure!(
-            matches!(part, Err(Failure::Rejected(Rejection::WrongTerms { .. }))),
-            "{part:?}"
-        );
-        lease.release().await?;
-
-        let mut request = v1::ListBalancesRequest::default();
-        let list = request.list.get_or_insert_default();
-        list.set_status(InvoiceStatus::Failed);
-        list.page_size = 5;
-        let failed: Vec<_> = client.balances(request).try_collect().await?;
-        ensure!(failed.len() == self.broke, "{failed:?}");
-        Ok(())
-    }
-
-    /// Node 3 is old and has no owners, and node `id` leads. It must get no command and no id that
-    /// it cannot read.
-    async fn check_debts_wait(&self, id: usize) -> Result<()> {
-        let state = async |client: &Client| client.state_debt(late_fee()).await;
-        self.check_refused(id, "upgrade", state).await?;
-        let client = self.client_of(id, PATIENCE)?;
-        ensure!(
-            client
-                .acquire("Nº 17", "ana", Default::default())
-                .await
-                .is_err()
-        );
-        ensure!(
-            client
-                .release_lease("Nº 17", FencingToken(1))
-                .await
-                .is_err()
-        );
-
-        let client = self.client_of(id, TIMEOUT)?;
-        let void = format!("settled-void-{id}");
-        self.cluster
-            .submit([invoice(&void, "solvent", 700)])
-            .await?;
-        let cancel = v1::CancelDebtRequest::new(&void, "void", v1::StopReason::Unspecified);
-        ensure!(client.cancel_debt(cancel).await? == InvoiceStatus::Cancelled);
-        let shown = client.get_balance(&void, false).await?;
-        ensure!((shown.owner(), shown.revision) == (v1::Owner::Operator, 1));
         Ok(())
     }
 
@@ -449,7 +336,7 @@ impl Upgrade {
     /// Each node has indexed the archive that the old release began.
     async fn check_reports(&self) -> Result<()> {
         for id in 1..=3 {
-            let client = self.client_of(id, TIMEOUT)?;
+            let client = self.client_of(id)?;
             let report = client.report(0, true).await?;
             let paid: u64 = report
                 .currencies
@@ -467,16 +354,15 @@ impl Upgrade {
     }
 
     /// A client that calls only node `id` at first.
-    fn client_of(&self, id: usize, deadline: Duration) -> Result<Client> {
+    fn client_of(&self, id: usize) -> Result<Client> {
         let client = Client::builder().endpoints([self.cluster.endpoint(id)]);
-        Ok(client.deadline(deadline).build()?)
+        Ok(client.deadline(TIMEOUT).build()?)
     }
 }
 
 /// Restores a backup with the old release. Then a new node joins the old leader, and an old node
 /// joins the new leader. Both need a snapshot, because a restored log begins after one.
 async fn exchange_snapshots(
-    release: &Release,
     released: &ReleasedPrograms,
     backup: &Path,
     folder: &Path,
@@ -507,12 +393,10 @@ async fn exchange_snapshots(
         let joined = cluster.view(id).await?;
         ensure!(joined.snapshot_index > 0, "{joined:?}");
         ensure!(joined.invoices == first.invoices, "{joined:?}\n{first:?}");
-        if release.number >= ARCHIVE {
-            let client = Client::builder().endpoints([cluster.endpoint(id)]);
-            let archived = client.build()?.get_invoice(&settled(0), true).await?;
-            let amount = archived.invoice.map(|invoice| invoice.amount_minor);
-            ensure!(amount == Some(700), "the snapshot lacks the archive");
-        }
+        let client = Client::builder().endpoints([cluster.endpoint(id)]);
+        let archived = client.build()?.get_invoice(&settled(0), true).await?;
+        let amount = archived.invoice.map(|invoice| invoice.amount_minor);
+        ensure!(amount == Some(700), "the snapshot lacks the archive");
         // The next node gets a snapshot that this release has written.
         let endpoint = cluster.endpoint(id);
         cluster.client.take_snapshot_of(&endpoint, TIMEOUT).await?;
@@ -523,21 +407,13 @@ async fn exchange_snapshots(
 #[tokio::test]
 #[ignore = "builds a released version first: make test-upgrade"]
 async fn a_cluster_is_upgraded_node_by_node_during_a_charge_run() -> Result<()> {
-    let selected = selected_releases()?;
-    let commits: Vec<_> = selected.iter().map(|release| release.commit).collect();
-    for (release, programs) in selected.iter().zip(ReleasedPrograms::build(&commits)?) {
-        let upgraded = upgrade_from(release, &programs).await;
-        upgraded.with_context(|| format!("upgrade from version {}", release.version))?;
-    }
-    Ok(())
-}
-
-async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<()> {
+    let release = last_release()?;
+    let released = ReleasedPrograms::build(&[release.commit])?.remove(0);
     let old = Some(released.billingd.as_path());
     let folder = tempfile::tempdir()?;
     let mut options = ClusterOptions::new(folder.path().join("cluster"));
     options.billingd = old.map(Path::to_path_buf);
-    // Upgraded nodes serve the page, and so send the older ones more handshakes.
+    // Nodes that serve the web UI send the others more hellos.
     options.http = true;
     options.flags = NODE_FLAGS.map(String::from).into();
     let mut test = Upgrade {
@@ -548,9 +424,7 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
         paid_by_transfer: 0,
         paid_by_own_charge: 0,
     };
-    if release.number >= ARCHIVE {
-        test.fill_archive().await?;
-    }
+    test.fill_archive().await?;
     let mut not_due = invoice(NOT_DUE, "solvent", 8_000);
     not_due.due_at = Some(prost_types::Timestamp::date(2200, 1, 1)?);
     test.cluster.submit([not_due]).await?;
@@ -575,9 +449,6 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
     test.restart(2, old).await?;
     test.restart(2, None).await?;
     test.wait_until_charged().await?;
-    if release.number < BALANCES {
-        new_worker.wait_for_words("upgrade").await?;
-    }
     let status = test.cluster.billingctl(&[CTL_TIMEOUT, "cluster", "status"]);
     status
         .await?
@@ -589,40 +460,20 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
     check_changes_of_leader(&mut test.cluster, &released.billingd).await?;
     let backup = compare_nodes(&test.cluster, folder.path()).await?;
     let restored = folder.path().join("restored");
-    exchange_snapshots(release, released, &backup, &restored).await?;
+    exchange_snapshots(&released, &backup, &restored).await?;
 
-    if (ARCHIVE..DEBTS).contains(&release.number) {
-        test.check_debts_wait(1).await?;
-        test.check_debts_wait(3).await?;
-    }
-    if release.number < BALANCES {
-        test.check_balances_wait(1).await?;
-        test.check_balances_wait(3).await?;
-    } else {
-        test.record_credit_notes().await?;
-    }
-    if release.number >= JOURNAL {
-        test.undo_credit_notes().await?;
-    }
-    if release.number >= OWN_CHARGES {
-        test.make_own_charges().await?;
-    }
-    test.check_ledger_name(release).await?;
+    test.record_credit_notes().await?;
+    test.undo_credit_notes().await?;
+    test.make_own_charges().await?;
 
     // Node 3 leads, so a new node forwards to an old leader.
-    let client = test.client_of(1, TIMEOUT)?;
+    let client = test.client_of(1)?;
     let forwarded = [invoice("inv-forwarded", "solvent", 500)];
     let submitted = client.submit_invoices(forwarded, |_| {}).await?;
     ensure!(submitted.submitted == 1, "{submitted:?}");
     test.solvent += 1;
 
-    if release.number < ARCHIVE {
-        let pause = async |client: &Client| client.pause_charges(true, "a test").await;
-        let words = "node 3 runs an older release";
-        test.check_refused(1, words, pause).await?;
-    } else {
-        test.correct_archived_invoices(&released.billingctl).await?;
-    }
+    test.correct_archived_invoices(&released.billingctl).await?;
     compare_nodes(&test.cluster, folder.path()).await?;
 
     let mut old_worker = start_old_worker(&test.provider, "old-again")?;
@@ -637,9 +488,7 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
     .await?;
     // A worker would report a refused charge with its exit code.
     test.wait_until_charged().await?;
-    if release.number >= OWN_CHARGES {
-        test.finish_own_charges().await?;
-    }
+    test.finish_own_charges().await?;
     test.cluster.client.pause_charges(true, "a test").await?;
     test.cluster.client.pause_charges(false, "a test").await?;
 
@@ -657,14 +506,7 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
         ("lease acquire report --holder ana --ttl 5m", "ana"),
         ("lease force-release report --reason done", "ended"),
     ] {
-        // Version 0.1 cannot hash the kinds of audit records that came later.
-        let is_new_only = line == "audit verify" && release.number < ARCHIVE;
-        let program = if is_new_only {
-            binary("billingctl")?
-        } else {
-            released.billingctl.clone()
-        };
-        test.billingctl(&program, 1, line, words)?;
+        test.billingctl(&released.billingctl, 1, line, words)?;
     }
 
     let mut ledger = books::ledger(&test.cluster.client).await?;

@@ -1,43 +1,23 @@
-//! A cluster is upgraded from a released version node by node, while an application makes its own
-//! charges. `make test-upgrade` runs this test, because it builds the released version first.
+//! A cluster is upgraded from the last release node by node, while an application makes its own
+//! charges.
 
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use billing_core::release::RELEASE;
 use billing_env::VERSION;
-use billing_testkit::{
-    harness::{
-        Cluster, ClusterOptions, NodeView, ReleasedPrograms, TIMEOUT, own_charges::OwnChargeLoad,
-        wait_until,
-    },
-    report_skipped,
+use billing_testkit::harness::{
+    Cluster, ClusterOptions, NodeView, ReleasedPrograms, TIMEOUT, own_charges::OwnChargeLoad,
+    wait_until,
 };
 
 use crate::shared::{
-    features::{OWN_LIVES, Release},
     leadership::{NODE_FLAGS, check_changes_of_leader, make_leader},
-    upgrade::{compare_nodes, go_back, restart_node, selected_releases},
+    upgrade::{compare_nodes, go_back, last_release, restart_node},
 };
 
 /// The charges after each step. The provider loses a request and a reply among so many.
 const CHARGES_PER_STEP: usize = 12;
-
-#[tokio::test]
-#[ignore = "builds a released version first: make test-upgrade"]
-async fn a_cluster_is_upgraded_node_by_node_during_own_charges() -> Result<()> {
-    let mut selected = selected_releases()?;
-    selected.retain(|release| release.number >= OWN_LIVES);
-    if selected.is_empty() {
-        report_skipped("a release with look-ups in UPGRADE_FROM");
-    }
-    for release in selected {
-        let released = ReleasedPrograms::build(&[release.commit])?.remove(0);
-        let upgraded = upgrade_from(release, &released.billingd).await;
-        upgraded.with_context(|| format!("upgrade from version {}", release.version))?;
-    }
-    Ok(())
-}
 
 /// Restarts node `id` with this `billingd`, while the provider has taken a payment that the ledger
 /// does not know yet. Only the open attempt keeps that invoice from a second charge.
@@ -54,7 +34,12 @@ async fn restart_during_a_charge(
     Ok(())
 }
 
-async fn upgrade_from(release: &Release, old: &Path) -> Result<()> {
+#[tokio::test]
+#[ignore = "builds a released version first: make test-upgrade"]
+async fn a_cluster_is_upgraded_node_by_node_during_own_charges() -> Result<()> {
+    let release = last_release()?;
+    let released = ReleasedPrograms::build(&[release.commit])?.remove(0);
+    let old = released.billingd.as_path();
     let folder = tempfile::tempdir()?;
     let mut options = ClusterOptions::new(folder.path().join("cluster"));
     options.billingd = Some(old.to_owned());

@@ -1,0 +1,4 @@
+//! Tests that build a released version first. `make test-upgrade` runs them.
+
+mod all_at_once;
+mod node_by_node;
