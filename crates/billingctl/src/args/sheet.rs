@@ -15,7 +15,7 @@ pub struct Sheet {
     /// means that the file has no such column.
     #[arg(long, value_name = "COLUMN=HEADING,...", overrides_with = "columns", requires = "file", help_heading = HEADING)]
     pub columns: Option<Mapping>,
-    /// The code page of a file that is neither UTF-8 nor UTF-16, such as windows-1252.
+    /// The encoding of a file without a byte order mark, such as windows-1252. Default: UTF-8.
     #[arg(long, value_name = "NAME", requires = "file", help_heading = HEADING)]
     pub encoding: Option<Encoding>,
     /// The sheet to read, if the file is a workbook with several.

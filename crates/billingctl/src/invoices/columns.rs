@@ -4,9 +4,8 @@ use billing_sheets::{CUSTOMER_ID, Column, INVOICE_ID};
 
 use super::ranking;
 
-pub const STATUS: Column = Column::optional("status")
-    .keyword()
-    .aliases("invoicestatus paymentstatus zahlstatus zahlungsstatus");
+pub const STATUS: Column =
+    Column::optional("status").aliases("invoicestatus paymentstatus zahlstatus zahlungsstatus");
 pub const COLUMNS: [Column; 9] = [
     INVOICE_ID.ranked_by(ranking::invoice_id),
     CUSTOMER_ID.ranked_by(ranking::customer_id),
@@ -28,9 +27,8 @@ pub const COLUMNS: [Column; 9] = [
     Column::optional("priority").aliases("prio*"),
     STATUS.ranked_by(ranking::status),
     Column::optional("transaction_type")
-        .keyword()
         .aliases("type belegart"),
-    Column::optional("debit_mark").keyword().ranked_by(ranking::debit_mark),
+    Column::optional("debit_mark").ranked_by(ranking::debit_mark),
 ];
 pub type Cells = [String; COLUMNS.len()];
 // Indexes into `COLUMNS` and `Cells`.

@@ -24,18 +24,12 @@ const COLUMNS: [Column; 9] = [
     Column::required("payment_id")
         .id()
         .aliases("id payment transactionid chargeid pspreference"),
-    Column::required("status")
-        .keyword()
-        .aliases("state paymentstatus transactionstatus recordtype"),
-    Column::expected("date")
-        .keyword()
-        .aliases("date* created* updated* bookingdate time timestamp datum"),
+    Column::required("status").aliases("state paymentstatus transactionstatus recordtype"),
+    Column::expected("date").aliases("date* created* updated* bookingdate time timestamp datum"),
     Column::expected("amount")
         .amount()
         .aliases("amountminor amountcents gross mainamount betrag"),
-    Column::optional("currency")
-        .keyword()
-        .aliases("currencycode maincurrency wahrung"),
+    Column::optional("currency").aliases("currencycode maincurrency wahrung"),
     Column::optional("reference")
         .id()
         .aliases("ref merchantreference referenceid referenz"),

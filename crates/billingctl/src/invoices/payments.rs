@@ -24,8 +24,8 @@ const COLUMNS: [Column; 6] = [
     ),
     STATUS,
     // A proposed heading needs a confirmation, which would stop released scripts.
-    Column::optional("date").keyword().ranked_by(|_| None),
-    Column::optional("currency").keyword().ranked_by(|_| None),
+    Column::optional("date").ranked_by(|_| None),
+    Column::optional("currency").ranked_by(|_| None),
 ];
 // Indexes into `COLUMNS`.
 const AMOUNT: usize = 2;

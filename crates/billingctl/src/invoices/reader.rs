@@ -1,10 +1,7 @@
 //! Reads the lines of a file of invoices, each by itself. The ledger's own types check the values,
 //! so the cluster has the same bounds.
 
-use std::{
-    io::{self, Read},
-    iter, slice, vec,
-};
+use std::{io::Read, iter, slice, vec};
 
 use billing_explain::typed::{customer_id, quoted, wrong};
 use billing_sheets::{
@@ -100,7 +97,7 @@ type InvoiceTable<R> = Table<R, { COLUMNS.len() }>;
 /// With the ids that a broken row may have.
 type TableEntry = (Entry<Row<{ COLUMNS.len() }>>, Vec<String>);
 
-fn next_entry(table: &mut InvoiceTable<impl Read>) -> Option<io::Result<TableEntry>> {
+fn next_entry(table: &mut InvoiceTable<impl Read>) -> Option<Result<TableEntry, Unreadable>> {
     Some(table.next()?.map(|entry| match entry {
         Entry::Broken(_) => (entry, table.broken_ids().to_vec()),
         Entry::Row(_) | Entry::Skipped(_) => (entry, Vec::new()),
@@ -143,7 +140,7 @@ impl<R: Read> InvoiceLines<R> {
         };
         let sample: Vec<_> = iter::from_fn(|| next_entry(&mut table))
             .take(SAMPLE_ROWS)
-            .collect::<io::Result<_>>()?;
+            .collect::<Result<_, _>>()?;
         let rows = sample.iter().filter_map(|(entry, _)| match entry {
             Entry::Row(row) => Some(row),
             Entry::Skipped(_) | Entry::Broken(_) => None,

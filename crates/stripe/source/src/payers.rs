@@ -61,7 +61,7 @@ fn listed_payers(path: &Path) -> Result<BTreeMap<CustomerId, ListedPayer>, Error
     let file = open_file(path).map_err(|error| setup_error!("payers file {shown}: {error}"))?;
     read_payers(file, &shown, &Options::default()).map_err(|why| {
         setup_error!(
-            "{why}\na payers file in billing.toml needs the headings customer_id,provider_customer,payment_method"
+            "{why}\na payers file in billing.toml takes no flags: save it as \"CSV UTF-8\", with the headings customer_id,provider_customer,payment_method"
         )
     })
 }

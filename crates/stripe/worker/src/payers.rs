@@ -189,12 +189,14 @@ mod tests {
             parse(&file[..], "export", &options).map_err(|error| error.to_string())
         };
         let columns = "payment_method=,customer_id=Kunde,provider_customer=Stripe-ID";
+        let error = read("", "").expect_err("a flag is missing");
+        assert!(error.contains("line 3 is not UTF-8"), "{error}");
+        assert!(error.contains("--payers-encoding windows-1252"), "{error}");
         for (columns, advice) in [
             ("", "or write payment_method= if"),
             ("payment_method=", &format!("--payers-columns '{columns}'")),
-            (columns, "--payers-encoding windows-1252"),
         ] {
-            let error = read(columns, "").expect_err("a flag is missing");
+            let error = read(columns, "windows-1252").expect_err("a flag is missing");
             assert!(error.contains(advice), "{error}");
         }
         let payers = read(columns, "windows-1252").expect("a table");

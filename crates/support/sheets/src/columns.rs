@@ -25,7 +25,6 @@ pub struct Column {
     pub(crate) needs_value: bool,
     pub(crate) is_id: bool,
     pub(crate) is_amount: bool,
-    pub(crate) is_keyword: bool,
     aliases: &'static str,
     pub(crate) rank: fn(&Heading) -> Option<u8>,
 }
@@ -75,7 +74,6 @@ impl Column {
             needs_value: false,
             is_id: false,
             is_amount: false,
-            is_keyword: false,
             aliases: "",
             rank: |heading| heading.is_alias.then_some(0),
         }
@@ -112,15 +110,6 @@ impl Column {
     pub const fn amount(self) -> Column {
         Column {
             is_amount: true,
-            ..self
-        }
-    }
-
-    /// Marks the column as one of keywords. The program only compares the cells with ASCII words,
-    /// so their code page does not matter.
-    pub const fn keyword(self) -> Column {
-        Column {
-            is_keyword: true,
             ..self
         }
     }

@@ -1,9 +1,6 @@
 //! Finds the header and the separator of a table, and matches the headings with the columns.
 
-use std::{
-    cmp::Reverse,
-    io::{self, Read},
-};
+use std::{cmp::Reverse, io::Read};
 
 use billing_explain::typed::{folded, quoted};
 
@@ -100,6 +97,14 @@ impl Header {
         }
         let line = best.as_ref().map_or(first.line, |best| best.line);
         let header = match best {
+            // Such headings would match, because their zero bytes count as punctuation.
+            Some(best) if best.headings.concat().contains('\0') => {
+                let flag = options.flag("encoding");
+                Err(format!(
+                    "the header has zero bytes: if the file is UTF-16 without a byte order mark, \
+                     pass {flag} utf-16le or {flag} utf-16be"
+                ))
+            }
             Some(best) => {
                 let rows = rows_below(records, best_offset, best.separator)?;
                 Candidate::new(line, best.separator, best.headings, &rows, columns, options)
@@ -119,7 +124,7 @@ fn rows_below(
     records: &mut Records<impl Read>,
     offset: usize,
     separator: char,
-) -> io::Result<Vec<Vec<String>>> {
+) -> Result<Vec<Vec<String>>, Unreadable> {
     let mut rows = Vec::new();
     let mut next = offset + 1;
     while next <= offset + SAMPLE_LINES

@@ -1,5 +1,5 @@
-//! Decodes a file into lines of text. Accepts UTF-8, UTF-16 and Windows code pages, and the line
-//! ends LF, CR LF and CR. The rows of a workbook become lines too.
+//! Decodes a file into lines of text: by its byte order mark, else by the user's encoding, else as
+//! UTF-8. Accepts the line ends LF, CR LF and CR. The rows of a workbook become lines too.
 
 use std::{
     fs::File,
@@ -7,7 +7,7 @@ use std::{
     path::Path,
 };
 
-use encoding_rs::{UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use encoding_rs::{Encoding, UTF_8};
 use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
 
 use crate::workbook::read as read_workbook;
@@ -53,14 +53,16 @@ pub struct Line {
     pub text: String,
     /// `text` may be only the start of the line.
     pub is_too_long: bool,
-    /// The line is not UTF-8, so it was decoded as Windows-1252.
-    pub assumed_code_page: bool,
 }
 
 type Decoder<R> = DecodeReaderBytes<Chain<Cursor<Vec<u8>>, Take<R>>, Vec<u8>>;
 
 pub struct Lines<R> {
     input: BufReader<Decoder<R>>,
+    encoding: &'static Encoding,
+    has_byte_order_mark: bool,
+    /// For messages, such as `--encoding`.
+    encoding_flag: String,
     number: u64,
     decoded_bytes: u64,
     pub is_workbook: bool,
@@ -73,8 +75,7 @@ pub struct Lines<R> {
 
 impl<R: Read> Lines<R> {
     /// Begins to read `input` as lines of text. Converts an `.xlsx` workbook at once, and refuses
-    /// other formats that are not text, such as PDF. A byte order mark or recognisable UTF-16
-    /// overrides the encoding in `options`.
+    /// other formats that are not text, such as PDF.
     pub fn open(mut input: R, options: &Options) -> Result<Self, Unreadable> {
         let mut start = Vec::new();
         (&mut input).take(SIGNATURE_BYTES).read_to_end(&mut start)?;
@@ -89,19 +90,21 @@ impl<R: Read> Lines<R> {
                 "the file is {format}; save the table as \"CSV UTF-8\""
             )));
         }
-        let encoding = match start[..] {
-            _ if is_workbook => None,
-            [0xff, 0xfe, ..] | [_, 0, _, 0, ..] => Some(UTF_16LE),
-            [0xfe, 0xff, ..] | [0, _, 0, _, ..] => Some(UTF_16BE),
-            [0xef, 0xbb, 0xbf, ..] => Some(UTF_8),
-            _ => options.encoding.map(|encoding| encoding.0),
-        };
+        let marked = Encoding::for_bom(&start).map(|(encoding, _)| encoding);
+        let chosen = options.encoding.filter(|_| !is_workbook);
+        let encoding = marked.or(chosen.map(|chosen| chosen.0)).unwrap_or(UTF_8);
         let rest = input.take(if is_workbook { 0 } else { u64::MAX });
+        // UTF-8 passes through, so that `text` can tell invalid bytes from a U+FFFD in the file.
         let decoder = DecodeReaderBytesBuilder::new()
-            .encoding(encoding)
+            .encoding((encoding != UTF_8).then_some(encoding))
+            .utf8_passthru(true)
+            .strip_bom(true)
             .build(Cursor::new(start).chain(rest));
         Ok(Lines {
             input: BufReader::new(decoder),
+            encoding,
+            has_byte_order_mark: marked.is_some(),
+            encoding_flag: options.flag("encoding"),
             number: 0,
             decoded_bytes: 0,
             is_workbook,
@@ -116,27 +119,50 @@ impl<R: Read> Lines<R> {
         self.hidden_rows.binary_search(&number).is_ok()
     }
 
-    /// Returns the next line, or `None` at the end of the file. Decodes a line that is not UTF-8 as
-    /// Windows-1252. Fails once the file has too many lines or bytes.
-    pub fn read(&mut self) -> io::Result<Option<Line>> {
+    /// Returns the next line, or `None` at the end of the file. Fails if the line does not fit the
+    /// encoding, and once the file has too many lines or bytes.
+    pub fn read(&mut self) -> Result<Option<Line>, Unreadable> {
         let Some(bytes) = self.read_bytes()? else {
             return Ok(None);
         };
         self.number += 1;
         check_limit(self.number, FILE_LINES_MAX, "lines; split it")?;
-        let mut assumed_code_page = false;
         let is_too_long = bytes.len() > LINE_BYTES_MAX;
-        let text = String::from_utf8(bytes).unwrap_or_else(|error| {
-            assumed_code_page = true;
-            let (text, _) = WINDOWS_1252.decode_without_bom_handling(error.as_bytes());
-            text.into_owned()
-        });
+        let text = if is_too_long || self.is_workbook {
+            // A long line may be cut inside a character, and is reported as broken in any case.
+            String::from_utf8_lossy_owned(bytes)
+        } else {
+            self.text(bytes).map_err(Unreadable::Refused)?
+        };
         Ok(Some(Line {
             number: self.number,
             text,
             is_too_long,
-            assumed_code_page,
         }))
+    }
+
+    /// Checks a line from the decoder. An error is about the whole file, because a wrong encoding
+    /// may also have changed the headings and names in the lines that fit.
+    fn text(&self, bytes: Vec<u8>) -> Result<String, String> {
+        let line = self.number;
+        let flag = &self.encoding_flag;
+        // The decoder writes U+FFFD for bytes that do not fit.
+        let fits =
+            |text: &String| self.encoding == UTF_8 || !text.contains(char::REPLACEMENT_CHARACTER);
+        String::from_utf8(bytes).ok().filter(fits).ok_or_else(|| {
+            let name = self.encoding.name();
+            if self.has_byte_order_mark {
+                format!(
+                    "line {line} has a damaged character: correct it; the file's byte order mark \
+                     says {name}, so {flag} has no effect"
+                )
+            } else {
+                format!(
+                    "line {line} is not {name}: save the file as \"CSV UTF-8\", or name its \
+                     encoding; for Excel on Windows, that is usually {flag} windows-1252"
+                )
+            }
+        })
     }
 
     /// Consumes a whole line, and stops copying it once it is too long.

@@ -8,6 +8,7 @@ use crate::columns::Mapping;
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     pub columns: Mapping,
+    /// The encoding of a text file without a byte order mark. Default: UTF-8.
     pub encoding: Option<Encoding>,
     /// The name of a sheet, if the file is a workbook.
     pub sheet: Option<String>,
@@ -22,10 +23,10 @@ impl Options {
     }
 }
 
-/// No line of the file can be read.
+/// The file cannot be used, not even its lines that were read so far.
 #[derive(Debug, thiserror::Error)]
 pub enum Unreadable {
-    /// The format or the header is wrong. The text says what to do.
+    /// The format, the encoding or the header is wrong. The text says what to do.
     #[error("{0}")]
     Refused(String),
     #[error(transparent)]

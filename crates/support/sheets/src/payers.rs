@@ -43,7 +43,7 @@ pub fn read_payers(
     let in_line = |line: u64, what: String| format!("payers file {shown}, line {line}: {what}");
     let mut listed = BTreeMap::new();
     for entry in Table::open(from, COLUMNS, options).map_err(malformed)? {
-        let row = match entry.map_err(|error| malformed(error.into()))? {
+        let row = match entry.map_err(malformed)? {
             Entry::Row(row) => row,
             Entry::Skipped(_) => continue,
             Entry::Broken(Broken { line, reason }) => return Err(in_line(line, reason)),

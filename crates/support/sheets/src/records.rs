@@ -1,12 +1,12 @@
 //! Splits lines into cells. A quoted cell may span lines, but a quote that is not closed breaks
 //! only its own line. The csv crate would silently merge the following invoices into that cell.
 
-use std::{
-    collections::VecDeque,
-    io::{self, Read},
-};
+use std::{collections::VecDeque, io::Read};
 
-use crate::lines::{LINE_BYTES_MAX, Line, Lines};
+use crate::{
+    Unreadable,
+    lines::{LINE_BYTES_MAX, Line, Lines},
+};
 
 /// A quote that stays open for more lines counts as not closed.
 const RECORD_LINES_MAX: usize = 100;
@@ -19,7 +19,6 @@ pub struct Record {
     pub line_count: usize,
     /// The cells without the spaces around them, or why the line cannot be split.
     pub cells: Result<Vec<String>, Unsplit>,
-    pub assumed_code_page: bool,
     /// The indexes of the cells with a space before their opening quote.
     pub padded: Vec<usize>,
 }
@@ -49,7 +48,7 @@ impl<R: Read> Records<R> {
     }
 
     /// The line that lies `offset` lines ahead.
-    pub fn peek_line(&mut self, offset: usize) -> io::Result<Option<&Line>> {
+    pub fn peek_line(&mut self, offset: usize) -> Result<Option<&Line>, Unreadable> {
         while self.ahead.len() <= offset
             && let Some(line) = self.lines.read()?
         {
@@ -60,27 +59,23 @@ impl<R: Read> Records<R> {
 
     /// Splits the record that begins `offset` lines ahead, without consuming it. If a quote is not
     /// closed or the line is too long, the record is that one line, and its `cells` are an error.
-    pub fn peek(&mut self, offset: usize, separator: char) -> io::Result<Option<Record>> {
+    pub fn peek(&mut self, offset: usize, separator: char) -> Result<Option<Record>, Unreadable> {
         let Some(first) = self.peek_line(offset)? else {
             return Ok(None);
         };
         let line = first.number;
         let mut cells = Vec::new();
         let mut open_cell = None;
-        let mut assumed_code_page = false;
         let mut padded = Vec::new();
         for nth in 0..RECORD_LINES_MAX {
-            let Some(
-                next @ Line {
-                    text,
-                    is_too_long: false,
-                    ..
-                },
-            ) = self.peek_line(offset + nth)?
+            let Some(Line {
+                text,
+                is_too_long: false,
+                ..
+            }) = self.peek_line(offset + nth)?
             else {
                 break;
             };
-            assumed_code_page |= next.assumed_code_page;
             match split(text, separator, open_cell.take(), &mut cells, &mut padded) {
                 Split::Open(cell) => open_cell = Some(cell + "\n"),
                 Split::StrayQuote => break,
@@ -89,7 +84,6 @@ impl<R: Read> Records<R> {
                         line,
                         line_count: nth + 1,
                         cells: Ok(cells),
-                        assumed_code_page,
                         padded,
                     }));
                 }
@@ -108,13 +102,12 @@ impl<R: Read> Records<R> {
                 reason,
                 text: first.text.clone(),
             }),
-            assumed_code_page,
             padded,
         }))
     }
 
     /// Consumes the next record that is not blank.
-    pub fn read(&mut self, separator: char) -> io::Result<Option<Record>> {
+    pub fn read(&mut self, separator: char) -> Result<Option<Record>, Unreadable> {
         let record = self.skip_blanks(separator)?;
         self.ahead
             .drain(..record.as_ref().map_or(0, |record| record.line_count));
@@ -122,7 +115,7 @@ impl<R: Read> Records<R> {
     }
 
     /// Consumes blank records, and peeks at the record after them.
-    pub fn skip_blanks(&mut self, separator: char) -> io::Result<Option<Record>> {
+    pub fn skip_blanks(&mut self, separator: char) -> Result<Option<Record>, Unreadable> {
         loop {
             match self.peek(0, separator)? {
                 Some(record) if record.is_blank() => self.ahead.drain(..record.line_count),

@@ -1,10 +1,9 @@
 //! Reads the rows of a table one by one. Tells data from titles and totals, and reports
 //! cells that a spreadsheet damaged.
 
-use std::io::{self, Read};
+use std::io::Read;
 
 use billing_explain::typed::{is_split_amount, quoted, thousandths};
-use encoding_rs::{WINDOWS_1250, WINDOWS_1251, WINDOWS_1252};
 
 use crate::{
     Column, Header, Options, Unreadable,
@@ -69,7 +68,6 @@ pub struct Table<R, const N: usize> {
     records: Records<R>,
     columns: [Column; N],
     header: Header,
-    encoding_flag: String,
     /// The file has billingd's own format, in which `'-7` is an id with an apostrophe.
     verbatim: bool,
     after_total: bool,
@@ -116,7 +114,6 @@ impl<R: Read, const N: usize> Table<R, N> {
             records,
             columns,
             header,
-            encoding_flag: options.flag("encoding"),
             after_total: false,
             broken_ids: Vec::new(),
             sums: [0; 2],
@@ -175,7 +172,7 @@ impl<R: Read, const N: usize> Table<R, N> {
         }
     }
 
-    fn read(&mut self) -> io::Result<Option<Entry<Row<N>>>> {
+    fn read(&mut self) -> Result<Option<Entry<Row<N>>>, Unreadable> {
         while let Some(record) = self.records.read(self.header.separator)? {
             if record.line != self.header.line {
                 return self.entry(record).map(Some);
@@ -185,7 +182,7 @@ impl<R: Read, const N: usize> Table<R, N> {
         Ok(None)
     }
 
-    fn entry(&mut self, record: Record) -> io::Result<Entry<Row<N>>> {
+    fn entry(&mut self, record: Record) -> Result<Entry<Row<N>>, Unreadable> {
         let line = record.line;
         let all = match &record.cells {
             Ok(all) => all,
@@ -271,7 +268,7 @@ impl<R: Read, const N: usize> Table<R, N> {
         line: u64,
         all: &[String],
         cells: &[String; N],
-    ) -> io::Result<Option<String>> {
+    ) -> Result<Option<String>, Unreadable> {
         let id = &cells[0];
         let label = all
             .iter()
@@ -354,11 +351,6 @@ impl<R: Read, const N: usize> Table<R, N> {
                 "is the error of a formula; correct it in the spreadsheet"
             } else if !self.verbatim && cell.contains(char::REPLACEMENT_CHARACTER) {
                 "has a character that was lost in another encoding"
-            } else if record.assumed_code_page
-                && !column.is_keyword
-                && !cell.chars().all(is_safe_to_assume)
-            {
-                &code_page_readings(cell, &self.encoding_flag)
             } else {
                 continue;
             };
@@ -369,30 +361,9 @@ impl<R: Read, const N: usize> Table<R, N> {
 }
 
 impl<R: Read, const N: usize> Iterator for Table<R, N> {
-    type Item = io::Result<Entry<Row<N>>>;
+    type Item = Result<Entry<Row<N>>, Unreadable>;
 
     fn next(&mut self) -> Option<Self::Item> {
         self.read().transpose()
     }
-}
-
-/// ASCII is the same in all code pages. The other characters occur in amounts.
-fn is_safe_to_assume(c: char) -> bool {
-    c.is_ascii() || "€£’\u{a0}".contains(c)
-}
-
-/// Shows a second reading of a cell that was decoded as Windows-1252.
-fn code_page_readings(cell: &str, flag: &str) -> String {
-    let (bytes, ..) = WINDOWS_1252.encode(cell);
-    let read = |page: &'static encoding_rs::Encoding| page.decode_without_bom_handling(&bytes).0;
-    let other = if read(WINDOWS_1250) == cell {
-        WINDOWS_1251
-    } else {
-        WINDOWS_1250
-    };
-    format!(
-        "is not UTF-8: pass {flag} windows-1252 for this reading, {flag} {} for {}, or the file's code page",
-        other.name(),
-        quoted(&read(other))
-    )
 }

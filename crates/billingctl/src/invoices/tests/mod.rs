@@ -1,5 +1,6 @@
 //! Reads files of invoices in the forms in which people, Windows and spreadsheets save them.
 
+mod encodings;
 mod exports;
 mod workbooks;
 
@@ -95,6 +96,10 @@ fn check_rows(header: &str, cases: &str) {
     }
 }
 
+fn utf_16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+    text.encode_utf16().flat_map(bytes).collect()
+}
+
 #[test]
 #[ignore = "long"]
 fn every_ordinary_form_gives_the_result_of_the_clean_file() {
@@ -148,15 +153,13 @@ fn every_ordinary_form_gives_the_result_of_the_clean_file() {
         dates("2026/12/01", "2026-12-31T01:00:00+01:00"),
         dates("1 Dec 2026", "\"December 31, 2026\""),
     ];
-    for text in forms
-        .iter()
-        .flat_map(|form| [form.clone(), format!("\u{feff}{form}")])
-    {
-        let utf_16 = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
+    for text in forms {
+        let marked = format!("\u{feff}{text}");
         for file in [
             text.clone().into_bytes(),
-            utf_16(u16::to_le_bytes),
-            utf_16(u16::to_be_bytes),
+            marked.clone().into_bytes(),
+            utf_16(&marked, u16::to_le_bytes),
+            utf_16(&marked, u16::to_be_bytes),
         ] {
             assert_eq!(invoices(&file), invoices(clean.as_bytes()), "{text}");
         }
@@ -172,7 +175,7 @@ fn a_german_export_is_read() {
         RE-3;10002;5,00;EUR;02.12.2026;bezahlt;Ulm\r\n\
         Summe;;2.439,50;;;;\r\n";
     assert_eq!(
-        read(file, ""),
+        read(file, "--encoding windows-1252"),
         [
             "--columns 'invoice_id=Rechnungs-Nr.,customer_id=Kunden-Nr.,amount=Betrag,\
          currency=Währung,due_at=Fällig am' --amounts decimal",
@@ -336,18 +339,6 @@ fn a_broken_line_hides_no_other_line() {
             "4! is longer than 16384 bytes"
         ]
     );
-}
-
-#[test]
-fn a_name_has_the_same_id_in_every_encoding() {
-    let file = |name: &[u8]| [b"invoice_id,amount_minor,currency,name\na,1,EUR,", name].concat();
-    check(
-        file(b"Ren\xe8"),
-        "",
-        r#"--encoding windows-1250 for "Renč""#,
-    );
-    check(file(b"Ren\xe8"), "--encoding windows-1252", "a Ren%C3%A8 1");
-    check(file("Rene\u{300}".as_bytes()), "", "a Ren%C3%A8 1");
 }
 
 #[test]

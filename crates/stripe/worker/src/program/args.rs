@@ -237,7 +237,8 @@ struct PayersSheet {
         requires = "payers"
     )]
     payers_columns: Option<Mapping>,
-    /// The code page of a payers file that is neither UTF-8 nor UTF-16, such as windows-1252.
+    /// The encoding of a payers file without a byte order mark, such as windows-1252. Default:
+    /// UTF-8.
     #[arg(
         long,
         env = "BILLING_WORKER_PAYERS_ENCODING",
