@@ -55,6 +55,9 @@ impl<T: DeserializeOwned, S: Sync> FromRequest<S> for ReportBody<T> {
 /// Replaces what serde refuses in a string. A control character becomes a space. A byte that is not
 /// UTF-8, and the backslash of an invalid escape, become U+FFFD. For example, JavaScript writes half
 /// a surrogate pair if a program has cut a text inside an emoji.
+///
+/// serde's byte strings are not enough. They refuse an invalid escape, such as the `C:\dir` that a
+/// script has pasted into a report, and the payment would then not be recorded.
 fn with_valid_strings(body: &[u8]) -> String {
     let text = String::from_utf8_lossy(body).replace(|c: char| c.is_ascii_control(), " ");
     let is_valid = |escape: &&str| serde_json::from_str::<char>(&format!("\"{escape}\"")).is_ok();
