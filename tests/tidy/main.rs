@@ -275,9 +275,11 @@ const RESTRICTED_WORDS: &[(&[&str], &[&str], &str)] = &[
 const LEDGER_CRATES: [&str; 3] = ["billing-types", "billing-leases", "billing-core"];
 
 /// The other dependencies of those crates. None reads a clock, does I/O or uses randomness.
-const LEDGER_DEPENDENCIES: [&str; 6] = [
+const LEDGER_DEPENDENCIES: [&str; 7] = [
     "arcstr",
     "blake3",
+    // Only its calendar: clippy.toml bans the rest.
+    "jiff",
     "postcard",
     "serde",
     "thiserror",

@@ -7,22 +7,22 @@
 use std::borrow::Cow;
 
 use billing_proto::v1;
-use serde::{Serialize, Serializer};
-use serde_json::Number;
+use indexmap::IndexMap;
+use serde::Serialize;
+use serde_json::Value;
 
 pub use crate::{object, text::time};
 
 /// `serde_json::Value` sorts the fields of an object. Its feature that keeps them in order would
 /// apply to every crate in the same build.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
+#[derive(Clone, Debug, Serialize)]
+#[serde(untagged)]
 pub enum Json {
     Null,
-    Bool(bool),
-    Number(Number),
-    Text(String),
+    /// A boolean, a number or a string. Infinity and NaN are written as `null`.
+    Scalar(Value),
     List(Vec<Json>),
-    Object(Vec<(Cow<'static, str>, Json)>),
+    Object(IndexMap<Cow<'static, str>, Json>),
 }
 
 /// `object! { invoice_id, token: text }`: an object with these fields, in this order.
@@ -34,9 +34,9 @@ macro_rules! object {
     (@value $field:ident) => { $crate::json::Json::from($field) };
     (@value $field:ident $value:expr) => { $crate::json::Json::from($value) };
     ($($field:ident $(: $value:expr)?),* $(,)?) => {
-        $crate::json::Json::Object(vec![
+        $crate::json::Json::Object([
             $((stringify!($field).into(), $crate::object!(@value $field $($value)?))),*
-        ])
+        ].into())
     };
     ($type:path { $($field:ident $(: $value:expr)?),* $(,)? } = $from:expr) => {{
         let $type { $($field),* } = $from;
@@ -53,7 +53,7 @@ impl Json {
     /// Adds a field that is left out when it has no value.
     pub fn and(self, name: &'static str, value: Option<impl Into<Json>>) -> Json {
         match value {
-            Some(value) => self.merge(Json::Object(vec![(name.into(), value.into())])),
+            Some(value) => self.merge(Json::Object([(name.into(), value.into())].into())),
             None => self,
         }
     }
@@ -70,42 +70,17 @@ impl Json {
     }
 }
 
-impl Serialize for Json {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        match self {
-            Json::Null => to.serialize_unit(),
-            Json::Bool(value) => to.serialize_bool(*value),
-            Json::Number(number) => number.serialize(to),
-            Json::Text(text) => to.serialize_str(text),
-            Json::List(items) => to.collect_seq(items),
-            Json::Object(fields) => {
-                to.collect_map(fields.iter().map(|(name, value)| (name, value)))
-            }
-        }
-    }
-}
-
-macro_rules! from {
-    ($($type:ty => $json:expr),* $(,)?) => {
+macro_rules! scalars {
+    ($($type:ty),*) => {
         $(impl From<$type> for Json {
             fn from(value: $type) -> Json {
-                $json(value)
+                Json::Scalar(value.into())
             }
         })*
     };
 }
 
-from! {
-    bool => Json::Bool,
-    u32 => |number| Json::Number(Number::from(number)),
-    u64 => |number| Json::Number(Number::from(number)),
-    i32 => |number| Json::Number(Number::from(number)),
-    i64 => |number| Json::Number(Number::from(number)),
-    // Infinity and NaN have no form in JSON.
-    f64 => |number| Number::from_f64(number).map_or(Json::Null, Json::Number),
-    String => Json::Text,
-    &str => |text: &str| Json::Text(text.to_owned()),
-}
+scalars!(bool, u32, u64, i32, i64, f64, String, &str);
 
 impl<T: Into<Json>> From<Option<T>> for Json {
     fn from(value: Option<T>) -> Json {

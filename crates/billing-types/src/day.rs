@@ -2,11 +2,12 @@
 
 use std::fmt;
 
+use jiff::{SignedDuration, civil::Date};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{OutOfBounds, WallTime};
 
-const DAY_MS: u64 = 86_400_000;
+const EPOCH: Date = Date::constant(1970, 1, 1);
 
 /// A day as a person has typed it, such as `2026-12-01`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -54,31 +55,17 @@ impl Day {
     /// Returns the day of this time in UTC, and at most [`Day::MAX`].
     #[must_use]
     pub fn of(time: WallTime) -> Self {
-        let number = time.0 / DAY_MS;
-        if number >= days_before(Self::MAX.year + 1) {
-            return Self::MAX;
-        }
-        // No year has more than 366 days, so the search starts at or before the right year.
-        let mut year = Self::MIN.year + (number / 366) as u16;
-        while days_before(year + 1) <= number {
-            year += 1;
-        }
-        let mut rest = number - days_before(year);
-        let mut month = 1;
-        while rest >= days_in(year, month) {
-            rest -= days_in(year, month);
-            month += 1;
-        }
-        let day = rest as u8 + 1;
-        Self { year, month, day }
+        let since_epoch = SignedDuration::from_millis(time.0.try_into().unwrap_or(i64::MAX));
+        Self::of_date(EPOCH.saturating_add(since_epoch))
     }
 
     /// Returns the day that is so many days earlier, and at least [`Day::MIN`].
     #[must_use]
     pub fn minus(self, days: u32) -> Self {
-        let months = (1..self.month).map(|month| days_in(self.year, month));
-        let number = days_before(self.year) + months.sum::<u64>() + u64::from(self.day) - 1;
-        Self::of(WallTime(number.saturating_sub(days.into()) * DAY_MS))
+        let earlier = SignedDuration::from_hours(24 * i64::from(days));
+        Date::new(self.year as i16, self.month as i8, self.day as i8).map_or(Self::MIN, |date| {
+            Self::of_date(date.saturating_sub(earlier))
+        })
     }
 
     #[must_use]
@@ -88,47 +75,22 @@ impl Day {
 
     /// Reads `YYYY-MM-DD`. Refuses a day that the calendar does not have.
     pub fn new(text: &str) -> Result<Self, OutOfBounds> {
-        Self::parse(text)
-            .filter(|day| day.exists() && day.to_string() == text)
+        text.parse()
+            .ok()
+            .map(Self::of_date)
+            .filter(|day| day.to_string() == text)
             .ok_or(OutOfBounds::new("day", "a date such as 2026-12-01"))
     }
 
-    fn parse(text: &str) -> Option<Self> {
-        let (year, rest) = text.split_once('-')?;
-        let (month, day) = rest.split_once('-')?;
-        Some(Self {
-            year: year.parse().ok()?,
-            month: month.parse().ok()?,
-            day: day.parse().ok()?,
-        })
+    /// Returns at least [`Day::MIN`]. jiff's last date is [`Day::MAX`].
+    fn of_date(date: Date) -> Self {
+        let date = date.max(EPOCH);
+        Self {
+            year: date.year() as u16,
+            month: date.month() as u8,
+            day: date.day() as u8,
+        }
     }
-
-    fn exists(&self) -> bool {
-        (Self::MIN.year..=Self::MAX.year).contains(&self.year)
-            && (1..=days_in(self.year, self.month)).contains(&self.day.into())
-    }
-}
-
-/// Returns the length of a month, or 0 if the calendar has no such month.
-fn days_in(year: u16, month: u8) -> u64 {
-    let is_leap_year =
-        year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400));
-    match month {
-        2 if is_leap_year => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        1..=12 => 31,
-        _ => 0,
-    }
-}
-
-/// Returns the number of days from [`Day::MIN`] to the start of this year.
-fn days_before(year: u16) -> u64 {
-    let since_year_1 = |year: u16| {
-        let past = u64::from(year) - 1;
-        past * 365 + past / 4 - past / 100 + past / 400
-    };
-    since_year_1(year) - since_year_1(Day::MIN.year)
 }
 
 impl fmt::Display for Day {
@@ -156,6 +118,7 @@ mod tests {
             assert_eq!(found.to_string(), day);
             assert_eq!(found.month().to_string(), day[..7]);
             assert_eq!(found.minus(1).to_string(), day_before);
+            assert_eq!(found.minus(u32::MAX), Day::MIN);
         }
     }
 
@@ -167,6 +130,9 @@ mod tests {
         for text in [
             "",
             "2026-2-1",
+            "20261201",
+            "2026-12-01T00:00",
+            "1969-12-31",
             "+2026-12-01",
             "2100-02-29",
             "2026-13-01",

@@ -93,7 +93,7 @@ impl<'a> Printer<'a> {
     ) -> io::Result<()> {
         if self.format == Format::Json {
             let rows = rows.into_iter().map(R::json).collect();
-            let list = Json::Object(vec![(field.into(), Json::List(rows))]);
+            let list = Json::Object([(field.into(), Json::List(rows))].into());
             return self.json_document(&list.merge(summary));
         }
         self.rows(field, rows, false, empty)?;

@@ -2,8 +2,10 @@
 
 use std::io;
 
-use billing_env::{BoxIo, Env};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use billing_env::Env;
+use http_body_util::BodyExt;
+use hyper::{Request, body::Bytes, client::conn::http1, header::HOST};
+use hyper_util::rt::TokioIo;
 
 use super::ports::Port;
 
@@ -18,35 +20,39 @@ pub async fn status(
     path: &str,
     form: &str,
 ) -> io::Result<u16> {
-    let mut stream = send(env, port, method, path, form).await?;
-    let mut start = [0; "HTTP/1.1 200".len()];
-    stream.read_exact(&mut start).await?;
-    String::from_utf8_lossy(&start)
-        .strip_prefix("HTTP/1.1 ")
-        .and_then(|status| status.parse().ok())
-        .ok_or_else(|| io::Error::other("the response is not HTTP"))
+    let (status, _) = send(env, port, method, path, form).await?;
+    Ok(status)
 }
 
 /// Posts a form to the sandbox, and returns the id of the object that it has created.
 pub async fn create(env: &Env, port: Port, path: &str, form: &str) -> io::Result<String> {
-    let mut response = String::new();
-    send(env, port, "POST", path, form)
-        .await?
-        .read_to_string(&mut response)
-        .await?;
-    let (_, body) = response.split_once("\r\n\r\n").unwrap_or_default();
-    let object: serde_json::Value = serde_json::from_str(body)?;
+    let (_, body) = send(env, port, "POST", path, form).await?;
+    let object: serde_json::Value = serde_json::from_slice(&body)?;
     let id = object["id"].as_str().map(str::to_owned);
     id.ok_or_else(|| io::Error::other(object["error"]["message"].to_string()))
 }
 
-async fn send(env: &Env, port: Port, method: &str, path: &str, form: &str) -> io::Result<BoxIo> {
-    let mut stream = env.net.connect(&port.to_string()).await?;
-    let length = form.len();
-    let request = format!(
-        "{method} {path} HTTP/1.1\r\nHost: {port}\r\nConnection: close\r\n\
-         Content-Length: {length}\r\n\r\n{form}"
-    );
-    stream.write_all(request.as_bytes()).await?;
-    Ok(stream)
+/// Returns the status and the body of the response.
+async fn send(
+    env: &Env,
+    port: Port,
+    method: &str,
+    path: &str,
+    form: &str,
+) -> io::Result<(u16, Bytes)> {
+    let request = Request::builder()
+        .method(method)
+        .uri(path)
+        .header(HOST, port.to_string())
+        .body(form.to_owned())
+        .map_err(io::Error::other)?;
+    let stream = TokioIo::new(env.net.connect(&port.to_string()).await?);
+    let (mut sender, connection) = http1::handshake(stream).await.map_err(io::Error::other)?;
+    let exchange = async move {
+        let (head, body) = sender.send_request(request).await?.into_parts();
+        hyper::Result::Ok((head.status.as_u16(), body.collect().await?.to_bytes()))
+    };
+    // hyper also passes an error of the connection to the exchange.
+    let (response, _) = tokio::join!(exchange, connection);
+    response.map_err(io::Error::other)
 }

@@ -11,6 +11,8 @@
 //! In the output, a line `...` stands for any number of lines, and `...` within a line for any
 //! text. Blank lines at the end, and spaces that align columns, are ignored.
 
+use pulldown_cmark::{CodeBlockKind, Event, Parser, Tag, TagEnd};
+
 const ANY: &str = "...";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,20 +57,39 @@ impl Example {
     }
 }
 
+/// Returns the tag and the text of each fenced block of code.
+fn code_blocks(page: &str) -> Vec<(String, String)> {
+    let mut blocks = Vec::new();
+    let mut open = None;
+    for event in Parser::new(page) {
+        match (event, &mut open) {
+            (Event::Start(Tag::CodeBlock(CodeBlockKind::Fenced(tag))), _) => {
+                open = Some((tag.to_string(), String::new()));
+            }
+            (Event::Text(text), Some((_, code))) => code.push_str(&text),
+            (Event::End(TagEnd::CodeBlock), _) => blocks.extend(open.take()),
+            _ => {}
+        }
+    }
+    blocks
+}
+
 /// Returns the examples of a page, from top to bottom.
 pub fn examples(page: &str) -> Vec<Example> {
     let mut examples: Vec<Example> = Vec::new();
-    for block in page.split("```").skip(1).step_by(2) {
-        let (tag, code) = block.split_once('\n').unwrap_or((block, ""));
-        match tag {
-            "console" => examples.extend(block.split("\n$ ").skip(1).map(Example::command)),
-            "js" => examples.push(Example::program(Language::JavaScript, code.to_owned())),
+    for (tag, code) in code_blocks(page) {
+        match tag.as_str() {
+            "console" => {
+                let lines = format!("\n{code}");
+                examples.extend(lines.split("\n$ ").skip(1).map(Example::command));
+            }
+            "js" => examples.push(Example::program(Language::JavaScript, code)),
             "python" => {
                 let continues = !code.contains("import ");
                 let previous =
                     examples.pop_if(|last| continues && last.language == Language::Python);
                 let start = previous.map(|previous| previous.code).unwrap_or_default();
-                examples.push(Example::program(Language::Python, start + code));
+                examples.push(Example::program(Language::Python, start + &code));
             }
             _ => {}
         }
