@@ -1,5 +1,5 @@
-//! The part of NATS's protocol that a request and its answer need. NATS's client library would
-//! bring forty more crates.
+//! The part of NATS's protocol that a request and its answer need. `async-nats` spends more CPU time
+//! on each request. The callers share the cores with the servers, so NATS would look slower.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
