@@ -7,7 +7,9 @@ mod python_descriptors;
 #[path = "reference/mod.rs"]
 mod shared;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use billing_proto::{
@@ -17,7 +19,7 @@ use billing_proto::{
 use prost::Message;
 use prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
-    FileDescriptorSet, ServiceDescriptorProto, field_descriptor_proto::Label,
+    FileDescriptorSet, MethodDescriptorProto, field_descriptor_proto::Label,
 };
 
 use shared::{
@@ -38,6 +40,50 @@ const PROGRAMS: [&str; 2] = ["billingctl", "billingd"];
 fn the_api_page_is_current() -> Result<()> {
     let set = FileDescriptorSet::decode(DESCRIPTORS)?;
     GENERATOR.check("reference/api.md", &api(&proto_files(&set)))
+}
+
+#[test]
+fn the_page_of_internal_calls_is_current() -> Result<()> {
+    let set = FileDescriptorSet::decode(DESCRIPTORS)?;
+    GENERATOR.check("internals/calls.md", &internal_calls(&proto_files(&set)))
+}
+
+#[test]
+fn each_method_is_on_exactly_one_page() -> Result<()> {
+    let set = FileDescriptorSet::decode(DESCRIPTORS)?;
+    let pages = read_page("reference/api.md")? + &read_page("internals/calls.md")?;
+    for file in proto_files(&set) {
+        for call in file.calls() {
+            let name = call.method.name();
+            let rows = pages.matches(&format!("\n| `{name}` |")).count();
+            ensure!(rows == 1, "the two pages have {rows} rows for {name}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn the_pages_for_grpc_clients_name_no_internal_call() -> Result<()> {
+    let set = FileDescriptorSet::decode(DESCRIPTORS)?;
+    let files = proto_files(&set);
+    for page in [
+        "../README.md",
+        "clients/leases.md",
+        "reference/errors.md",
+        "reference/events.md",
+        "reference/grpc.md",
+    ] {
+        let text = read_page(page)?;
+        let words: BTreeSet<&str> = text.split(|c: char| !c.is_alphanumeric()).collect();
+        for call in files.iter().flat_map(ProtoFile::calls) {
+            let name = call.method.name();
+            ensure!(
+                call.is_public() || !words.contains(name),
+                "docs/{page} names {name}, which api.md lacks"
+            );
+        }
+    }
+    Ok(())
 }
 
 #[test]
@@ -67,6 +113,10 @@ fn every_example_in_a_help_text_can_be_pasted() -> Result<()> {
     check_all_examples(&PROGRAMS)
 }
 
+fn read_page(name: &str) -> Result<String> {
+    fs::read_to_string(Path::new(GENERATOR.docs).join(name)).context(name.to_owned())
+}
+
 // Field numbers in descriptor.proto. A comment is found by the path of its element, which consists
 // of such numbers, each followed by a position.
 const FILE_MESSAGE: i32 = 4;
@@ -89,10 +139,28 @@ struct ProtoFile<'a> {
     comments: BTreeMap<&'a [i32], &'a str>,
 }
 
-/// The files of the API for clients, those with services first.
+/// A method of a service.
+struct Call<'a> {
+    service: &'a str,
+    method: &'a MethodDescriptorProto,
+    /// Its first line marks a call that is not for users: `Internal.`, or `Superseded by NAME.`
+    comment: String,
+}
+
+impl Call<'_> {
+    fn successor(&self) -> Option<&str> {
+        let first_line = self.comment.lines().next()?;
+        first_line.strip_circumfix("Superseded by ", ".")
+    }
+
+    fn is_public(&self) -> bool {
+        !self.comment.starts_with("Internal.") && self.successor().is_none()
+    }
+}
+
+/// The files of the API for clients.
 fn proto_files(set: &FileDescriptorSet) -> Vec<ProtoFile<'_>> {
-    let mut files: Vec<ProtoFile<'_>> = set
-        .file
+    set.file
         .iter()
         .filter(|file| file.package() == "billing.v1")
         .map(|descriptor| {
@@ -105,9 +173,7 @@ fn proto_files(set: &FileDescriptorSet) -> Vec<ProtoFile<'_>> {
                     .collect(),
             }
         })
-        .collect();
-    files.sort_by_key(|file| file.descriptor.service.is_empty());
-    files
+        .collect()
 }
 
 impl ProtoFile<'_> {
@@ -125,7 +191,23 @@ impl ProtoFile<'_> {
         }
     }
 
-    fn service(&self, path: &[i32], service: &ServiceDescriptorProto) -> String {
+    fn calls(&self) -> Vec<Call<'_>> {
+        let mut calls = Vec::new();
+        for (position, service) in (0..).zip(&self.descriptor.service) {
+            let path = [FILE_SERVICE, position];
+            for (position, method) in (0..).zip(&service.method) {
+                calls.push(Call {
+                    service: service.name(),
+                    method,
+                    comment: self.comment(&child(&path, SERVICE_METHOD, position)),
+                });
+            }
+        }
+        calls
+    }
+
+    /// A section for each service that has a public call.
+    fn services(&self) -> String {
         let message = |streamed: bool, name: &str| {
             if streamed {
                 format!("stream of {}", link(name))
@@ -133,20 +215,45 @@ impl ProtoFile<'_> {
                 link(name)
             }
         };
-        let calls = (0..).zip(&service.method).map(|(position, method)| {
-            vec![
-                code(method.name()),
-                message(method.client_streaming(), method.input_type()),
-                message(method.server_streaming(), method.output_type()),
-                self.comment(&child(path, SERVICE_METHOD, position)),
-            ]
-        });
-        format!(
-            "## {}\n\n{}\n\n{}",
-            service.name(),
-            self.comment(path),
-            table(&["call", "request", "response", "meaning"], calls)
-        )
+        let mut text = String::new();
+        for (position, service) in (0..).zip(&self.descriptor.service) {
+            let rows: Vec<Vec<String>> = self
+                .calls()
+                .into_iter()
+                .filter(|call| call.service == service.name() && call.is_public())
+                .map(|call| {
+                    let method = call.method;
+                    vec![
+                        code(method.name()),
+                        message(method.client_streaming(), method.input_type()),
+                        message(method.server_streaming(), method.output_type()),
+                        call.comment,
+                    ]
+                })
+                .collect();
+            if !rows.is_empty() {
+                let comment = self.comment(&[FILE_SERVICE, position]);
+                text += &format!("## {}\n\n{comment}\n\n", service.name());
+                text += &table(&["call", "request", "response", "meaning"], rows);
+            }
+        }
+        text
+    }
+
+    /// A section for each message and enum with one of these names.
+    fn types(&self, names: &BTreeSet<&str>) -> String {
+        let mut text = String::new();
+        for (position, message) in (0..).zip(&self.descriptor.message_type) {
+            if names.contains(message.name()) {
+                text += &self.message(&[FILE_MESSAGE, position], message.name(), message);
+            }
+        }
+        for (position, values) in (0..).zip(&self.descriptor.enum_type) {
+            if names.contains(values.name()) {
+                text += &self.enumeration(&[FILE_ENUM, position], values.name(), values);
+            }
+        }
+        text
     }
 
     fn message(&self, path: &[i32], name: &str, message: &DescriptorProto) -> String {
@@ -224,35 +331,92 @@ fn link(type_name: &str) -> String {
     format!("[{name}]({page}#{anchor})")
 }
 
+/// The names of the top-level messages and enums that the public calls and their errors need.
+fn public_types<'a>(files: &'a [ProtoFile<'_>]) -> BTreeSet<&'a str> {
+    let messages: BTreeMap<&str, &DescriptorProto> = files
+        .iter()
+        .flat_map(|file| &file.descriptor.message_type)
+        .map(|message| (message.name(), message))
+        .collect();
+    let mut unvisited: Vec<&str> = files
+        .iter()
+        .flat_map(ProtoFile::calls)
+        .filter(Call::is_public)
+        .flat_map(|call| [call.method.input_type(), call.method.output_type()])
+        .chain([".billing.v1.Rejection"])
+        .collect();
+    let mut needed = BTreeSet::new();
+    while let Some(full_name) = unvisited.pop() {
+        let Some(name) = full_name.strip_prefix(".billing.v1.") else {
+            continue;
+        };
+        let top_level = name.split_once('.').map_or(name, |(outer, _)| outer);
+        if needed.insert(top_level)
+            && let Some(message) = messages.get(top_level)
+        {
+            unvisited.extend(field_types(message));
+        }
+    }
+    needed
+}
+
+/// The types of a message's fields, and of those of its nested messages.
+fn field_types(message: &DescriptorProto) -> Vec<&str> {
+    let own = message.field.iter().map(FieldDescriptorProto::type_name);
+    own.chain(message.nested_type.iter().flat_map(field_types))
+        .collect()
+}
+
 fn api(files: &[ProtoFile<'_>]) -> String {
     let mut page = "\
 # API
 
-The gRPC package `billing.v1`, as defined in [`proto/billing/v1`](../../proto/billing/v1).
-[gRPC from any language](grpc.md) shows how to call it, and [errors](errors.md) lists why
-a call fails.
+The calls for applications and operators in the gRPC package `billing.v1`, as defined in
+[`proto/billing/v1`](../../proto/billing/v1). [gRPC from any language](grpc.md) shows how to call them, and
+[errors](errors.md) lists why a call fails. The package's other calls are [internal](../internals/calls.md).
 
 Fields that end in `_ms` are milliseconds. Of the fields that are marked `one of` the same name, at
 most one is set.
 
 "
     .to_owned();
+    let needed = public_types(files);
+    let mut shared = String::new();
     for file in files {
-        let descriptor = file.descriptor;
-        if descriptor.service.is_empty() {
-            page += "## Shared types\n\n";
-        }
-        for (position, service) in (0..).zip(&descriptor.service) {
-            page += &file.service(&[FILE_SERVICE, position], service);
-        }
-        for (position, message) in (0..).zip(&descriptor.message_type) {
-            page += &file.message(&[FILE_MESSAGE, position], message.name(), message);
-        }
-        for (position, values) in (0..).zip(&descriptor.enum_type) {
-            page += &file.enumeration(&[FILE_ENUM, position], values.name(), values);
+        let services = file.services();
+        if services.is_empty() {
+            shared += &file.types(&needed);
+        } else {
+            page += &services;
+            page += &file.types(&needed);
         }
     }
-    page
+    page + "## Shared types\n\n" + &shared
+}
+
+fn internal_calls(files: &[ProtoFile<'_>]) -> String {
+    let mut rows = Vec::new();
+    for file in files {
+        let path = file.descriptor.name();
+        for call in file.calls().iter().filter(|call| !call.is_public()) {
+            rows.push(vec![
+                code(call.method.name()),
+                format!("[{}](../../proto/{path})", call.service),
+                call.successor().unwrap_or_default().to_owned(),
+            ]);
+        }
+    }
+    let intro = "\
+# Internal calls
+
+These gRPC calls are only for billingd's own programs, or a newer call has superseded them. **They and their messages may
+change or go from the next release on.** Use the [API](../reference/api.md) or
+[`billingctl`](../reference/billingctl.md) instead.
+
+Each call is described in its `.proto` file, where the first line of its comment puts it on this page.
+
+";
+    intro.to_owned() + &table(&["call", "service", "superseded by"], rows)
 }
 
 fn errors(files: &[ProtoFile<'_>]) -> Result<String> {
