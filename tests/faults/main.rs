@@ -32,7 +32,7 @@ const GRANTS: usize = 40;
 /// Own charges made before, during and after a fault.
 const CHARGES: usize = 10;
 /// For each test. The processes of a test that exceeds it end with this program.
-const TIME_LIMIT: Duration = Duration::from_secs(30 * 60);
+const TIME_LIMIT: Duration = Duration::from_mins(30);
 
 /// A test of one fault.
 pub struct Fault {

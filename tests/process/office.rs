@@ -86,6 +86,6 @@ pub fn declined_for_good(code: &str) -> ChargeOutcome {
 pub fn declined_for_a_day(code: &str) -> ChargeOutcome {
     ChargeOutcome::Declined {
         code: code.to_owned(),
-        retry_in: Some(Duration::from_secs(24 * 3_600)),
+        retry_in: Some(Duration::from_hours(24)),
     }
 }

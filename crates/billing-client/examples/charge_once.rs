@@ -21,7 +21,7 @@ type AnyError = Box<dyn Error + Send + Sync>;
 /// The longest time from a request until the provider's search shows its payment.
 const IN_FLIGHT: Duration = Duration::from_secs(300);
 /// How often a long run reads the provider's returns. Each run also reads them at its end.
-const REPORT_RETURNS_EVERY: Duration = Duration::from_secs(3_600);
+const REPORT_RETURNS_EVERY: Duration = Duration::from_hours(1);
 const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(1);
 
 #[tokio::main]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use billing_env::BootTime;
 use http::HeaderValue;
 
-pub const SIGN_IN_TIME: Duration = Duration::from_secs(24 * 60 * 60);
+pub const SIGN_IN_TIME: Duration = Duration::from_hours(24);
 /// One more ends the oldest sign-in.
 const SIGN_INS_MAX: usize = 1_024;
 /// One more ends the oldest sign-in of this token, so that one person cannot sign out the others.

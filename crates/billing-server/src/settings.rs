@@ -175,7 +175,7 @@ pub struct AccessSettings {
 /// A cluster that waits longer than this for a new leader looks dead to its clients.
 const ELECTION_TIMEOUT_MAX: Duration = Duration::from_secs(600);
 /// Longer than a yearly run needs.
-const SILENCE_MAX: Duration = Duration::from_secs(400 * 86_400);
+const SILENCE_MAX: Duration = Duration::from_hours(400 * 24);
 /// The default of `--leader-timeout`.
 pub const LEADER_TIMEOUT: Duration = Duration::from_millis(300);
 /// The default of `--election-timeout-max`.

@@ -12,9 +12,9 @@ use x509_parser::pem::Pem;
 
 use crate::args::NodeHosts;
 
-const AUTHORITY_VALID_FOR: Duration = Duration::from_secs(3_653 * 24 * 3_600);
+const AUTHORITY_VALID_FOR: Duration = Duration::from_hours(3_653 * 24);
 /// A new certificate must also work on a machine whose clock is behind.
-const BACKDATED_BY: Duration = Duration::from_secs(3_600);
+const BACKDATED_BY: Duration = Duration::from_hours(1);
 /// Every node's certificate names them, for probes and tunnels on the node's own machine.
 const LOOPBACK_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 

@@ -92,7 +92,7 @@ impl Shop {
             Fate::ChargedWithoutId => ("succeeded", ChargeOutcome::charged("")),
             Fate::Debit => (
                 "pending",
-                ChargeOutcome::pending(&id, Duration::from_secs(3_600)),
+                ChargeOutcome::pending(&id, Duration::from_hours(1)),
             ),
             Fate::ReplyLost(status) => (status, unknown),
             Fate::RequestLost => return unknown,

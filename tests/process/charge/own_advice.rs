@@ -203,7 +203,7 @@ async fn begin_charges_after_a_retry_a_correction_or_a_missing_entry() -> Result
 async fn an_attempt_with_keys_is_continued_and_a_cancellation_waits_for_it() -> Result<()> {
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     let app = Application::default();
-    let keyed = bill("inv", TOTAL).keys_honoured(Duration::from_secs(86_400));
+    let keyed = bill("inv", TOTAL).keys_honoured(Duration::from_hours(24));
     app.charge_as(&cluster, "inv", keyed, Fate::ReplyLost)
         .await?;
     ensure!(explain(&cluster, "inv")?.contains("with the same key"));

@@ -14,7 +14,7 @@ use billing_testkit::harness::{Cluster, TIMEOUT, wait_until};
 
 use crate::charge::own_advice::{advised, explain, follow};
 
-const THREE_DAYS: Duration = Duration::from_secs(3 * 86_400);
+const THREE_DAYS: Duration = Duration::from_hours(3 * 24);
 
 #[derive(Clone, Copy, PartialEq)]
 enum Status {

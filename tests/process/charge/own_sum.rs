@@ -10,7 +10,7 @@ use billing_testkit::harness::steps::{billingctl, shell, start_cluster};
 
 use crate::charge::own_advice::{advised, explain, follow};
 
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 
 fn version(number: u64, total_minor: i64) -> OwnCharge {
     OwnCharge::new("inv", total_minor, "EUR", "cus-1").version(number)

@@ -23,7 +23,7 @@ pub async fn call(
 ) -> Result<bool> {
     let charge = OwnCharge::new(id, 4_900, "EUR", "cus-1")
         .provider(provider)
-        .keys_honoured(std::time::Duration::from_secs(24 * 3_600));
+        .keys_honoured(std::time::Duration::from_hours(24));
     let send = |_| async { Ok(outcome) };
     let result = cluster.client.charge_once(&charge, "app/1", send).await?;
     Ok(result.outcome.is_some())

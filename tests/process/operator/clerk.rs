@@ -16,7 +16,7 @@ use crate::shared::token_cluster::TokenCluster;
 
 const HEADER: &str = "payment_id,status,date,amount,invoice_id,return_id";
 const LOAD: &str = "charge resolve --file export.csv";
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+const DAY: Duration = Duration::from_hours(24);
 /// The guide says this in the paragraph of each command that a clerk may not run.
 const ONLY_OPERATOR: &str = "Only an operator";
 

@@ -68,7 +68,7 @@ impl NodeConfig {
             audit_kept: billing_core::limits::AUDIT_RECORDS_KEPT,
             memory_max: None,
             silence_max: None,
-            scrub_every: Some(Duration::from_secs(10 * 60)),
+            scrub_every: Some(Duration::from_mins(10)),
             lost_snapshot_patience: Duration::from_secs(30),
             offload: Offload::Thread,
             call_timeout: CALL_TIMEOUT,

@@ -15,7 +15,7 @@ const LOG_RESERVE_PART: u64 = 10;
 const SAMPLE_EVERY: Duration = Duration::from_secs(60);
 const SAMPLES_KEPT: usize = 60;
 /// A shorter time says little about the rate.
-const MEASURED_MIN: Duration = Duration::from_secs(5 * 60);
+const MEASURED_MIN: Duration = Duration::from_mins(5);
 
 /// The space of the file system that holds a node's folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,7 +9,7 @@ const QUEUED_OPS_MAX: u64 = 1024;
 
 #[tokio::test]
 async fn a_full_queue_makes_callers_wait_and_a_cancelled_append_changes_nothing() {
-    let never = Duration::from_secs(3600);
+    let never = Duration::from_hours(1);
     let disk = sim_disk(never).create(&identity()).expect("creates");
     let mut waiting = Vec::new();
     for index in 1..=QUEUED_OPS_MAX {
@@ -25,7 +25,7 @@ async fn a_full_queue_makes_callers_wait_and_a_cancelled_append_changes_nothing(
 
 #[tokio::test]
 async fn large_entries_fill_the_queue_by_their_bytes() {
-    let never = Duration::from_secs(3600);
+    let never = Duration::from_hours(1);
     let disk = sim_disk(never).create(&identity()).expect("creates");
     let mut taken = 0;
     for index in 1..=QUEUED_OPS_MAX {

@@ -397,7 +397,7 @@ pub async fn restore(mut context: Context<'_, '_>, restore: Restore) -> Result<E
             })?;
         if !output.status.success() {
             let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-            let message = stderr.strip_prefix("billingd: ").unwrap_or(&stderr);
+            let message = stderr.trim_prefix("billingd: ");
             let next = if rows.is_empty() {
                 "no folder was made"
             } else {

@@ -141,7 +141,7 @@ mod tests {
         let waited = || Duration::from_secs(turns.borrow().iter().sum());
         let acquire = async |turn: Duration| {
             turns.borrow_mut().push(turn.as_secs());
-            (turns.borrow().len() == 4).then_some(()).ok_or(failure())
+            (turns.borrow().len() == 4).ok_or(failure())
         };
         let answer = take_turns(|| wait.saturating_sub(waited()), acquire, async |_| {});
         assert_eq!(answer.await.is_ok(), turns.borrow().len() == 4);

@@ -228,7 +228,7 @@ pub fn meaning(heading: &str) -> Option<Meaning> {
     // `Open (USD)` is an open amount, but perhaps not in the currency of the invoice.
     let code = currency_in(heading).map(folded).unwrap_or_default();
     let heading = folded(&heading.replace("Amt", "Amount"));
-    let without_code = heading.strip_suffix(&code).unwrap_or(&heading);
+    let without_code = heading.trim_suffix(&code);
     let has_code = without_code != heading;
     let stems = PREFIXES
         .iter()

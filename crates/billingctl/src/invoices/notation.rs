@@ -334,7 +334,7 @@ pub fn names_minor_units(heading: &str) -> bool {
 
 /// pandas writes `1250.0` for a whole number if its column has an empty cell.
 pub fn without_point_zero(amount: &str) -> &str {
-    amount.strip_suffix(".0").unwrap_or(amount)
+    amount.trim_suffix(".0")
 }
 
 /// Whether an amount cannot be in minor units. `1250.0` and `1,250` can.

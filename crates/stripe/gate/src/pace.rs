@@ -25,7 +25,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The longest pause that the provider may ask for. A longer one is probably a mistake in its
 /// header.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
+const RETRY_AFTER_MAX: Duration = Duration::from_hours(1);
 /// A wait that is long enough to report in `slowed`. Concurrent requests always wait a little.
 const WAIT_NOTICED: Duration = Duration::from_millis(100);
 /// An urgent request may be sent this much earlier than an ordinary one, so it wins each free slot.

@@ -368,7 +368,7 @@ mod tests {
             (
                 |profile| {
                     profile.sticky_declines = true;
-                    profile.key_retention = Duration::from_secs(31 * 86_400);
+                    profile.key_retention = Duration::from_hours(31 * 24);
                 },
                 "sticky_declines",
             ),

@@ -269,7 +269,7 @@ const NUMBERS: &[(&str, &str)] = &[
 /// `name`: what follows `pm_card_` or `tok_`.
 fn test_card(name: &str) -> Option<MethodTraits> {
     // Stripe accepts both spellings, with and without the brand.
-    Some(match name.strip_prefix("visa_").unwrap_or(name) {
+    Some(match name.trim_prefix("visa_") {
         "visa" => card("visa", "4242", MethodBehaviour::Succeeds),
         "debit" => card("visa", "5556", MethodBehaviour::Succeeds),
         "mastercard" => card("mastercard", "4444", MethodBehaviour::Succeeds),

@@ -23,7 +23,7 @@ pub fn requests(bytes: &[u8]) {
     for (line, second) in bytes.split(|byte| *byte == b'\n').zip(100..) {
         let (method, rest) = match line.strip_prefix(b"POST ") {
             Some(rest) => (Method::POST, rest),
-            None => (Method::GET, line.strip_prefix(b"GET ").unwrap_or(line)),
+            None => (Method::GET, line.trim_prefix(b"GET ")),
         };
         let at = rest
             .iter()

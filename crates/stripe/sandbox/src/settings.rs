@@ -11,7 +11,7 @@ use crate::tls::Tls;
 use crate::unknown_payers::CreatePayers;
 
 /// The default retention of idempotency keys. Stripe deletes keys that are at least 24 hours old.
-pub const KEY_RETENTION_DEFAULT: Duration = Duration::from_secs(24 * 60 * 60);
+pub const KEY_RETENTION_DEFAULT: Duration = Duration::from_hours(24);
 
 /// Settings of a sandbox. `Default` is a provider without faults and without a journal.
 #[derive(Clone, Debug)]

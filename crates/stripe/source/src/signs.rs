@@ -125,7 +125,7 @@ impl ColumnSign {
 /// Whether a folded name is that of a status. `billing_state` and its like are not: they are parts
 /// of an address.
 fn is_status(name: &str) -> bool {
-    let name = name.strip_suffix("id").unwrap_or(name);
+    let name = name.trim_suffix("id");
     name.ends_with("status") || has_stem(name, "state stage", "invoice payment paid workflow aasm")
 }
 

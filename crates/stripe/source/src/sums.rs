@@ -149,7 +149,7 @@ fn shown_reference(text: &str) -> Option<Detail> {
 
 /// Converts a number that may be zero or negative to minor units, without rounding.
 fn signed_amount(text: &str, unit: Unit, currency: Currency) -> Result<i64, String> {
-    let digits = text.strip_prefix('-').unwrap_or(text);
+    let digits = text.trim_prefix('-');
     if digits.parse() == Ok(0.0) {
         return Ok(0);
     }

@@ -25,7 +25,7 @@ const WAIT_FIRST: Duration = Duration::from_secs(1);
 const UNCHECKED_WAIT_MAX: Duration = Duration::from_secs(10);
 /// The longest wait after a refusal. An operator may give the key a missing permission, and Stripe
 /// limits the reads of an account.
-const REFUSED_WAIT_MAX: Duration = Duration::from_secs(3_600);
+const REFUSED_WAIT_MAX: Duration = Duration::from_hours(1);
 /// How many invoices the worker reads to end their waits.
 const INVOICES_READ_MAX: usize = 10_000;
 

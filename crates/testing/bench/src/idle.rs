@@ -13,7 +13,7 @@ use crate::{
     report::{Report, megabytes, number},
 };
 
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+const DAY: Duration = Duration::from_hours(24);
 /// The nodes finish the writes of their start, and the worker its first claim.
 const WARM_UP: Duration = Duration::from_secs(2);
 

@@ -27,7 +27,7 @@ const CALLERS: usize = 256;
 const SESSION_TTL: Duration = Duration::from_secs(30);
 /// A node that has not written to its archive for this long has nothing left to index.
 const ARCHIVE_QUIET: Duration = Duration::from_secs(3);
-const INDEX_PATIENCE: Duration = Duration::from_secs(3_600);
+const INDEX_PATIENCE: Duration = Duration::from_hours(1);
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

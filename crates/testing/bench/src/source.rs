@@ -23,7 +23,7 @@ use crate::{
 
 /// The default of `--source-poll`. The rescan and the count of charges begin after it.
 const WARM_UP: Duration = Duration::from_secs(5);
-const FIRST_SCAN_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+const FIRST_SCAN_TIMEOUT: Duration = Duration::from_mins(30);
 const SCANNED: &str = " scanned ";
 const CHARGED: &str = " charged invoice=";
 /// The sandbox creates customers whose ids have Stripe's form.

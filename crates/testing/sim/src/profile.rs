@@ -14,7 +14,7 @@ pub const PROVIDER: &str = "provider";
 pub const PROVIDER_PORT: u16 = 7301;
 /// Where a provider in live mode serves test keys.
 pub const TEST_MODE_PORT: u16 = 7302;
-pub const DAY: Duration = Duration::from_secs(86_400);
+pub const DAY: Duration = Duration::from_hours(24);
 
 /// Providers, by their protection against a double charge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

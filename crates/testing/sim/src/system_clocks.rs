@@ -24,7 +24,7 @@ use crate::clock::EPOCH_S;
 /// Skewed clocks run this many times as fast as the real ones.
 const SKEW_SPEED: u32 = 1_000;
 /// A skewed wall clock starts this far ahead: on another weekday, in another month and year.
-const SKEW_AHEAD: Duration = Duration::from_secs(4_000 * 24 * 3_600);
+const SKEW_AHEAD: Duration = Duration::from_hours(4_000 * 24);
 
 /// The kernel's monotonic time at which [`skew_real_clocks`] was called.
 static SKEWED_SINCE: OnceLock<Duration> = OnceLock::new();

@@ -7,7 +7,7 @@ use billing_client::v1::ChargeReason;
 use billing_client::{ChargeOutcome, LookUpOutcome, OwnCharge, PaymentNews};
 use billing_testkit::harness::steps::start_cluster;
 
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);
 
 fn invoice(id: &str) -> OwnCharge {
     OwnCharge::new(id, 4_900, "EUR", "cus_42").in_flight(HOUR)

@@ -10,7 +10,7 @@ use billing_testkit::harness::{TIMEOUT, invoice, invoices};
 
 use crate::office::Office;
 
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);
 
 fn age(status: &str) -> String {
     format!("invoice_oldest_age_seconds{{status=\"{status}\"}}")

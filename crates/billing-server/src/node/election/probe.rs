@@ -18,7 +18,7 @@ use crate::raft::runtime::spawn;
 /// follower itself does not count against the leader.
 const STEP: Duration = Duration::from_millis(20);
 /// A slow answer makes the follower more patient for this long.
-const SLOW_REMEMBERED_FOR: Duration = Duration::from_secs(10 * 60);
+const SLOW_REMEMBERED_FOR: Duration = Duration::from_mins(10);
 /// The follower waits this many times as long as the slowest answer took.
 const SLOW_FACTOR: u32 = 3;
 

@@ -33,15 +33,6 @@ pub const NAME: &str = "tests";
 /// The machine of the gRPC clients.
 pub const CLIENTS: u64 = 100;
 
-/// Asserts that a value matches a pattern, and prints the value if it does not.
-macro_rules! assert_matches {
-    ($value:expr, $($pattern:tt)+) => {
-        let value = $value;
-        assert!(matches!(&value, $($pattern)+), "{value:?}");
-    };
-}
-pub(crate) use assert_matches;
-
 /// Changes the settings of a node.
 pub type Tune = fn(&mut NodeConfig);
 

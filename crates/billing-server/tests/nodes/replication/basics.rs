@@ -1,5 +1,6 @@
 //! A restart loses no acknowledged change, and each answer says what happened to its command.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -7,7 +8,7 @@ use billing_server::node::{CallError, Consistency, NodeConfig};
 use billing_testkit::harness::{TIMEOUT, wait_until};
 
 use super::commands::*;
-use crate::harness::{Cluster, assert_matches};
+use crate::harness::Cluster;
 
 #[tokio::test]
 async fn a_restart_of_all_gives_the_same_state() -> Result<()> {

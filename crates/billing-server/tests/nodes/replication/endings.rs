@@ -1,6 +1,7 @@
 //! A node that stops in order answers the commands that it took, and hands its leadership over. The
 //! election timeouts are longer than any test, so a new leader can only come from a hand-over.
 
+use std::assert_matches;
 use std::pin::Pin;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use futures::FutureExt;
 use futures::future::join_all;
 
 use super::commands::*;
-use crate::harness::{Cluster, Fault, assert_matches, settle, until};
+use crate::harness::{Cluster, Fault, settle, until};
 
 /// Like [`patient`], but a successor must take over within seconds.
 fn patient_with_successors(config: &mut NodeConfig) {

@@ -1,5 +1,6 @@
 //! Invoices that were settled long ago leave the memory. Clients notice no difference.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -17,7 +18,7 @@ use super::calls::{
     pages, settle, submit,
 };
 use super::report::fill_audit_log;
-use crate::harness::{Cluster, assert_matches};
+use crate::harness::Cluster;
 
 const INVOICES: [&str; 5] = ["inv-1", "inv-2", "inv-3", "inv-4", "inv-5"];
 

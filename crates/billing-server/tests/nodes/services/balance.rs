@@ -1,6 +1,8 @@
 //! BalanceService: part payments, the charge of the remainder, rows of a table, and the notes that
 //! tell clients of earlier releases about them.
 
+use std::assert_matches;
+
 use anyhow::{Context, Result};
 use billing_core::{Rejection, Terms};
 use billing_proto::v1::debt_service_client::DebtServiceClient;
@@ -13,7 +15,7 @@ use tonic::{Code, Status};
 use super::calls::{
     attach, check_bounds, declined, invoice, out_of_bounds, refused, settle, submit,
 };
-use crate::harness::{Cluster, assert_matches};
+use crate::harness::Cluster;
 
 impl Cluster {
     pub async fn record(&self, entry: RecordEntryRequest) -> Result<InvoiceStatus, Status> {

@@ -32,7 +32,7 @@ macro_rules! assert_refused {
     };
     ($answer:expr, $code:ident, $($pattern:tt)+) => {{
         let rejection = super::calls::refused($answer, tonic::Code::$code);
-        crate::harness::assert_matches!(rejection, billing_core::Rejection::$($pattern)+);
+        std::assert_matches!(&rejection, billing_core::Rejection::$($pattern)+);
     }};
 }
 pub(crate) use assert_refused;

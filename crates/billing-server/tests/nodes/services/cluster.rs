@@ -1,5 +1,7 @@
 //! ClusterService, health, reflection and the bounds of the client listener, over gRPC.
 
+use std::assert_matches;
+
 use anyhow::{Context, Result};
 use billing_proto::v1;
 use billing_testkit::harness::TIMEOUT;
@@ -16,7 +18,7 @@ use super::calls::{
     self, acquire, assert_refused, begin, failed, get_invoice, invoice, out_of_bounds, refused,
     renew, submit, until_ok,
 };
-use crate::harness::{Cluster, assert_matches, peer};
+use crate::harness::{Cluster, peer};
 
 #[tokio::test]
 async fn the_status_describes_node_ledger_disk_and_clock() -> Result<()> {
@@ -189,7 +191,7 @@ async fn reflection_names_every_service_in_both_versions() -> Result<()> {
             assert_eq!(names, expected);
             let described = answers.message().await?.context("the file")?;
             assert_matches!(
-                described.message_response,
+                &described.message_response,
                 Some(MessageResponse::FileDescriptorResponse(files))
                     if !files.file_descriptor_proto.is_empty()
             );

@@ -1,5 +1,7 @@
 //! LeaseService over gRPC: each method, and its refusals with their details.
 
+use std::assert_matches;
+
 use anyhow::{Context, Result};
 use billing_core::{
     AcquireLease, Actor, Command, HolderId, InvoiceId, Reply, RequestId, Requester, SessionId,
@@ -17,7 +19,7 @@ use super::calls::{
     acquire, acquire_waiting, assert_refused, batch, begin, charged, check_bounds, invoice, lease,
     out_of_bounds, pages, release, renew, session, settle, submit, with_request_id,
 };
-use crate::harness::{Cluster, assert_matches};
+use crate::harness::Cluster;
 
 fn in_session(id: u8, seq: u64, invoice: &str) -> v1::AcquireLeaseRequest {
     v1::AcquireLeaseRequest {

@@ -1,6 +1,8 @@
 //! OwnChargeService on a cluster: followers, a change of the leader, the archive and roles. The
 //! stories of billing-core test its rules.
 
+use std::assert_matches;
+
 use anyhow::{Context, Result, bail};
 use billing_access::{Identity, Role, TokenFile};
 use billing_env::Env;
@@ -16,7 +18,7 @@ use tonic::{Code, IntoRequest, Request};
 use v1::ChargeReason;
 
 use super::calls::{failed, out_of_bounds, until_ok};
-use crate::harness::{Cluster, assert_matches};
+use crate::harness::Cluster;
 
 impl Cluster {
     pub(super) fn own_charges(&self, at: u64) -> OwnChargeServiceClient<Channel> {

@@ -1,6 +1,7 @@
 //! The Rust client's look-ups and news on a real node, and the roles of OwnPaymentService. The
 //! stories of billing-core test the rules.
 
+use std::assert_matches;
 use std::future::{pending, ready};
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
@@ -18,10 +19,10 @@ use tokio::time::{sleep, timeout};
 use v1::ChargeReason::{NeedsPerson, NotBefore, OutcomeUnknown, Paid, Pending};
 
 use super::application::{AnyError, TOTAL_MINOR, needing_person, own_charge, pay};
-use crate::harness::{CLIENTS, Cluster, Fault, assert_matches, settle};
+use crate::harness::{CLIENTS, Cluster, Fault, settle};
 
 const SECOND: Duration = Duration::from_secs(1);
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 /// The send window and the time in flight of [`looked_up`] are over after this.
 const LOOK_UP_WAIT: Duration = Duration::from_secs(4);
 
@@ -293,7 +294,7 @@ async fn news_needs_both_roles_and_a_persons_word_needs_an_operator() -> Result<
     let shop = client(shop)?;
     let operator = client(operator)?;
     let denied = |answer: Result<v1::ChargeState, Failure>| {
-        assert_matches!(answer, Err(failure) if is_denied(failure));
+        assert_matches!(&answer, Err(failure) if is_denied(failure));
     };
 
     let mut export = v1::ResolveByExportRequest {

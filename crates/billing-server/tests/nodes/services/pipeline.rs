@@ -1,6 +1,7 @@
 //! Pipeline over gRPC: each answer has its request's tag, waiting requests delay no others, and the
 //! ways a stream ends.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use tonic::{Code, Status, Streaming};
 use super::calls::{
     self, acquire, acquire_waiting, attach, batch, begin, charged, failed, release, session, settle,
 };
-use crate::harness::{Cluster, Fault, assert_matches, peer};
+use crate::harness::{Cluster, Fault, peer};
 
 /// A stream to one node.
 struct Pipe {

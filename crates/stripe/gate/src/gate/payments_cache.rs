@@ -18,7 +18,7 @@ use crate::provider::{Payment, PaymentState};
 const OVERLAP_S: u64 = 10;
 /// After this time the gate lists a customer's payments from the start again, because the merchant
 /// may add the invoice to the metadata of an old payment.
-const KEPT_FOR: Duration = Duration::from_secs(3_600);
+const KEPT_FOR: Duration = Duration::from_hours(1);
 /// The most customers and payments together. Above this the cache is emptied.
 const ENTRIES_MAX: usize = 200_000;
 /// The most customers. Above this the cache is emptied too. It saves requests only for a customer

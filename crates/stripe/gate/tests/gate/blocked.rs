@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::proxy::{Proxy, Script};
 use crate::world::{VISA, World, id};
 
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 const STOLEN: &str = "tok_chargeDeclinedStolenCard";
 
 /// A customer with one payment method, and a gate that charges it.

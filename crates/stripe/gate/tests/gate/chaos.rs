@@ -169,7 +169,7 @@ fn disturb(world: &World, random: &mut StdRng, died: Arc<Notify>) {
             died.notify_one();
             std::future::pending().await
         }),
-        1 => world.advance_at(place, Duration::from_secs(31 * 60)),
+        1 => world.advance_at(place, Duration::from_mins(31)),
         2 => {
             let lost = random.random_range(1..=3);
             world.desk.lost_answers.store(lost, Ordering::SeqCst);

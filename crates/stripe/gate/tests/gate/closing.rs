@@ -80,7 +80,7 @@ async fn a_debit_of_the_old_amount_that_succeeds_leaves_the_excess_to_refund() {
     world.check(&gate, "inv-1", "pending: WAITING").await;
     world.transfer("t-1", 500);
     assert!(matches!(close(&world, &gate).await, Closed::NotYet(_)));
-    world.clock.advance(Duration::from_secs(4 * 86_400));
+    world.clock.advance(Duration::from_hours(4 * 24));
     assert_eq!(collect(&world, &gate).await, (Status::Review, vec![1500]));
     assert_eq!(world.view("inv-1").balance.to_refund, 500);
 }
@@ -107,7 +107,7 @@ async fn a_debit_that_the_bank_refuses_is_not_presented_again_whatever_follows()
             "pm_usBankAccount_debitNotAuthorized",
         );
         world.check(&gate, "inv-1", "pending: WAITING").await;
-        world.clock.advance(Duration::from_secs(3_600));
+        world.clock.advance(Duration::from_hours(1));
         let object = world.view("inv-1").object.map(|object| object.to_string());
         let path = format!("/v1/payment_intents/{}", object.unwrap_or_default());
         for event in events.split(", ") {
@@ -196,7 +196,7 @@ async fn a_challenge_is_awaited_with_its_own_sentence_and_cancelled_after_an_hou
     world.assert_charged("inv-1", Status::Pending, 0);
     assert_eq!(world.intents("status").await, ["requires_action"]);
 
-    world.clock.advance(Duration::from_secs(3_600));
+    world.clock.advance(Duration::from_hours(1));
     world.check(&gate, "inv-1", "cancelled: PENDING").await;
     world.check_paid_once(&gate, "inv-1").await;
     assert_eq!(world.intents("status").await, ["canceled", "succeeded"]);
@@ -205,7 +205,7 @@ async fn a_challenge_is_awaited_with_its_own_sentence_and_cancelled_after_an_hou
 #[tokio::test]
 async fn a_challenge_that_was_completed_late_pays_the_invoice() {
     let (world, _, gate) = invoiced(true).await;
-    world.clock.advance(Duration::from_secs(7_200));
+    world.clock.advance(Duration::from_hours(2));
     complete_challenge(&world).await;
     world.check_paid_once(&gate, "inv-1").await;
 }

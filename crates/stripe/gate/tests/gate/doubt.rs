@@ -57,7 +57,7 @@ async fn a_look_up_too_early_proves_nothing() {
     let world = World::with_invoice().await;
     // The send window ends before the gate sends. A look-up proves nothing yet, because
     // `in_flight_max` has not passed since, and this provider cancels no objects.
-    world.advance_at("before_send", Duration::from_secs(31 * 60));
+    world.advance_at("before_send", Duration::from_mins(31));
     let gate = world.gate_with(VISA, |config| config.profile.cancel = false);
     let held = world.lease("inv-1");
     world.charge(&gate, &held).await;

@@ -129,7 +129,7 @@ async fn the_shops_3d_secure_page_delays_the_charge_only_while_the_customer_may_
     let (world, customer, gate) = invoiced(false).await;
     world.shop_payment(&customer, BY_3D_SECURE).await;
     world.check(&gate, "inv-1", "not handled").await;
-    world.clock.advance(Duration::from_secs(3_600));
+    world.clock.advance(Duration::from_hours(1));
     world.check_paid_once(&gate, "inv-1").await;
     assert_eq!(world.intents("status").await[0], "requires_action");
 }
@@ -144,7 +144,7 @@ async fn a_debit_that_waits_for_micro_deposits_holds_the_charge_back_for_days() 
         }
     });
     let proxy = Proxy::start(&world, deposits).await;
-    world.clock.advance(Duration::from_secs(2 * 86_400));
+    world.clock.advance(Duration::from_hours(2 * 24));
     let gate = proxy.gate(&world, "stripe", &customer, VISA);
     world.check(&gate, "inv-1", "not handled").await;
 }

@@ -203,7 +203,7 @@ async fn a_refused_search_hides_no_payment_of_a_guest() {
     pay(&world, "payment_intents", "order_id=inv-1").await;
     let page = "amount=1500&currency=eur&metadata[invoice_id]=open-page";
     let page = world.create("/v1/payment_intents", page).await;
-    world.clock.advance(Duration::from_secs(86_400));
+    world.clock.advance(Duration::from_hours(24));
     for _ in 0..101 {
         pay(&world, "payment_intents", "cus_ben").await;
     }

@@ -14,7 +14,7 @@ const VISA: &str = "tok_visa";
 const NO_FUNDS: &str = "tok_visa_chargeDeclinedInsufficientFunds";
 
 /// How long a provider with `Promises::keys` remembers them.
-pub const KEY_RETENTION: Duration = Duration::from_secs(2 * 3_600);
+pub const KEY_RETENTION: Duration = Duration::from_hours(2);
 
 /// The guarantees of a provider without single-use objects.
 #[derive(Clone, Copy, Debug)]
@@ -246,7 +246,7 @@ async fn nothing_is_sent_after_the_window_or_under_a_lost_lease() {
         let world = World::new().await;
         let gate = promises.gate(&world, VISA);
         world.submit("late");
-        world.advance_at("before_send", Duration::from_secs(31 * 60));
+        world.advance_at("before_send", Duration::from_mins(31));
         let held = world.lease("late");
         let late = summary(&world.charge(&gate, &held).await);
         assert!(!late.starts_with("nothing found"), "nobody looked: {late}");
@@ -307,14 +307,13 @@ async fn a_bank_debit_waits_and_its_later_end_is_found() {
 async fn a_payment_that_outlasts_the_send_window_is_still_pending() {
     for promises in [ALL, LOOSE] {
         println!("{promises:?}");
-        let world =
-            World::with(|settings| settings.processing = Duration::from_secs(90 * 60)).await;
+        let world = World::with(|settings| settings.processing = Duration::from_mins(90)).await;
         world.submit("inv-1");
         let gate = promises.gate(&world, "pm_usBankAccount");
         world.dies_at("after_send", &gate, "inv-1").await;
         world.clock.advance(QUIET);
         world.check(&gate, "inv-1", "pending: WAITING").await;
-        world.clock.advance(Duration::from_secs(60 * 60));
+        world.clock.advance(Duration::from_hours(1));
         world.check_paid_once(&gate, "inv-1").await;
         assert_eq!((world.attempts("inv-1"), world.total("charges")), (1, 1));
     }

@@ -10,7 +10,7 @@ use crate::proxy::{Proxy, Script};
 use crate::world::World;
 
 const NO_FUNDS: &str = "pm_usBankAccount_insufficientFunds";
-const DEBIT_TAKES: Duration = Duration::from_secs(4 * 86_400);
+const DEBIT_TAKES: Duration = Duration::from_hours(4 * 24);
 
 /// Submits an invoice and charges it until it has ended. Returns its status and the number of
 /// charges, failed ones too.

@@ -9,7 +9,7 @@ use crate::earlier::invoiced;
 use crate::world::{World, id, summary};
 
 const TRANSFER: &str = "payment_method=pm_sandbox_bankTransfer";
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 
 /// Returns the object of the form, or the outcome.
 pub async fn pay_now(world: &World, gate: &Gate, customer: &str) -> String {

@@ -11,7 +11,7 @@ use crate::proxy::{Proxy, Script};
 use crate::several::BY_DEBIT;
 use crate::world::{VISA, World, id};
 
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 
 /// The customer pays through a link that passes no metadata on.
 async fn pay(world: &World, customer: &str, form: &str) -> String {

@@ -8,7 +8,7 @@ use billing_types::InvoiceStatus::Failed;
 use crate::proxy::{Proxy, Script};
 use crate::world::World;
 
-const MONTH: Duration = Duration::from_secs(30 * 86_400);
+const MONTH: Duration = Duration::from_hours(30 * 24);
 
 #[tokio::test]
 #[ignore = "long"]

@@ -746,4 +746,4 @@ pub fn id(invoice: &str) -> InvoiceId {
 }
 
 /// Past `not_after` + `in_flight_max` of the shipped profile.
-pub const QUIET: Duration = Duration::from_secs(41 * 60);
+pub const QUIET: Duration = Duration::from_mins(41);

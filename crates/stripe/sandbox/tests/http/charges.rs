@@ -92,8 +92,7 @@ async fn a_decline_returns_402_and_is_replayed_unless_declines_are_forgotten() {
 
 #[tokio::test]
 async fn search_has_a_lag_and_retrieval_has_none() {
-    let client =
-        TestClient::with(|settings| settings.search_lag = Duration::from_secs(3_600)).await;
+    let client = TestClient::with(|settings| settings.search_lag = Duration::from_hours(1)).await;
     let paid = charge(&client, None, VISA).await;
     assert!(search(&client, "t.1.inv-1").await.listed("/id").is_empty());
     let one = client.get_charge(paid.text("/id")).await;

@@ -26,8 +26,7 @@ async fn invoices(client: &TestClient, path: &str) -> Vec<String> {
 #[tokio::test]
 async fn a_customers_payments_are_listed_immediately_newest_first_with_their_charges() {
     // Search finds nothing for an hour, so the lists must not depend on it.
-    let client =
-        TestClient::with(|settings| settings.search_lag = Duration::from_secs(3_600)).await;
+    let client = TestClient::with(|settings| settings.search_lag = Duration::from_hours(1)).await;
     for id in ["cus_a", "cus_b"] {
         let body = format!("id={id}");
         let made = client.post("/_config/customers", &body).await;

@@ -68,7 +68,7 @@ impl Address {
 /// Returns the path in an SQLite URL. Frameworks write it in several ways, so the first
 /// interpretation under which a file exists wins.
 fn sqlite_path(scheme: &str, rest: &str, exists: impl Fn(&Path) -> bool) -> PathBuf {
-    let whole = rest.strip_prefix("//").unwrap_or(rest);
+    let whole = rest.trim_prefix("//");
     let path = whole.split('?').next().unwrap_or(whole);
     let mut readings = vec![PathBuf::from(whole), PathBuf::from(path)];
     if scheme == "file" {

@@ -37,7 +37,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// After this time without an answer, the connection counts as lost.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same for a query that returns all due rows.
-const SCAN_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+const SCAN_TIMEOUT: Duration = Duration::from_mins(10);
 /// Applies to one transaction, so a pooler hands the session on unchanged.
 const REPEATABLE_READ: &str = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ";
 

@@ -246,7 +246,7 @@ impl Connection for SqliteConnection {
             Err(Error::ReadOnly(_)) => false,
             written => written?,
         };
-        self.has_written.then_some(()).ok_or_else(|| {
+        self.has_written.ok_or_else(|| {
             let path = self.path.display();
             Error::ReadOnly(format!("{path} or its folder is read-only"))
         })

@@ -524,7 +524,7 @@ impl<'a> TableInspector<'a> {
         from: &Column,
     ) -> Option<(&'a TableSchema, &'a Column)> {
         let name = stem(&from.name).concat();
-        let names = [&*name, name.strip_suffix("id").unwrap_or(&name)];
+        let names = [&*name, name.trim_suffix("id")];
         let is_key_name =
             names[1] != folded(&from.name) || name.starts_with("cod") && name.len() > 5;
         let is_named = |word: &str| {

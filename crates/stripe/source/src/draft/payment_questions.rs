@@ -61,7 +61,7 @@ impl<'a> Drafter<'a> {
         }
         let prefix = format!("{}.", rows.entry.table.name);
         for name in self.choices.payment_values.keys() {
-            let name = name.strip_prefix(&prefix).unwrap_or(name);
+            let name = name.trim_prefix(&prefix);
             if !names.iter().any(|known| known == name) {
                 return Err(setup_error!(
                     "--payment-value: a payment has no column {name:?}, only {names:?}"

@@ -425,7 +425,7 @@ impl Layout for Queries {
             }
         }
         self.find_tables().await?;
-        self.has_tables().then_some(()).ok_or_else(|| {
+        self.has_tables().ok_or_else(|| {
             setup_error!(
                 "cannot create or read billingd's tables: {why}. Create them, and grant SELECT, INSERT and UPDATE on them to the worker's role:\n{}",
                 statements.join("\n")

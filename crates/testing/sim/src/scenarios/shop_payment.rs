@@ -20,7 +20,7 @@ use crate::world::{World, WorldSettings};
 const ROUNDS: u64 = 4;
 const CUSTOMER: &str = "ana";
 const AMOUNT: u64 = 1_500;
-const RECORDED_WITHIN: Duration = Duration::from_secs(3_600);
+const RECORDED_WITHIN: Duration = Duration::from_hours(1);
 
 /// The settings of the simulated world for this scenario.
 pub fn settings(_: &SeededRandom) -> WorldSettings {

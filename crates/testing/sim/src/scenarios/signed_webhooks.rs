@@ -93,7 +93,7 @@ pub fn run(world: &mut World) -> Result<()> {
 
 fn gate(world: &World) -> Result<GateConfig> {
     let mut gate = world.settings.gate()?;
-    gate.profile.pending_every = Duration::from_secs(86_400);
+    gate.profile.pending_every = Duration::from_hours(24);
     // The next debit runs while the failure of the last one is still being delivered.
     gate.profile.retries = serde_json::from_value(json!({ "insufficient_funds": ["1s", "1s"] }))?;
     let Payers::Listed(payers) = &mut gate.payers else {

@@ -22,7 +22,7 @@ const RETRY: Duration = Duration::from_millis(200);
 /// A node that must exit does so within this time.
 const END_PATIENCE: Duration = Duration::from_secs(60);
 /// An invoice may take this long to end, because the back-off of an attempt in doubt doubles.
-const ENDING_PATIENCE: Duration = Duration::from_secs(2 * 3_600);
+const ENDING_PATIENCE: Duration = Duration::from_hours(2);
 /// The longest duration of a charge that has just begun.
 const REST_PATIENCE: Duration = Duration::from_secs(120);
 

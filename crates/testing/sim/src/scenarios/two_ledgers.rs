@@ -27,7 +27,7 @@ const BILLS_A_ROUND: u64 = 3;
 /// Customers with valid payment methods. The last one pays by bank debit, which takes time.
 const PAYERS: [&str; 4] = ["ana", "ben", "cleo", "fred"];
 /// An invoice whose payment the other ledger cancelled is tried again after its back-off.
-const PAID_WITHIN: Duration = Duration::from_secs(3_600);
+const PAID_WITHIN: Duration = Duration::from_hours(1);
 
 /// The settings of the simulated world for this scenario.
 pub fn settings(random: &SeededRandom) -> WorldSettings {

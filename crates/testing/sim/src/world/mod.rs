@@ -40,7 +40,7 @@ const LATENCY_MIN: Duration = Duration::from_millis(1);
 pub const LATENCY_MAX: Duration = Duration::from_millis(8);
 const TCP_CAPACITY: usize = 65_536;
 /// Simulated time. A scenario that takes longer hangs.
-const DURATION_MAX: Duration = Duration::from_secs(24 * 3_600);
+const DURATION_MAX: Duration = Duration::from_hours(24);
 const PATIENCE: Duration = Duration::from_secs(60);
 const JOB_PATIENCE: Duration = Duration::from_secs(120);
 /// Steps between two checks of the properties.

@@ -298,7 +298,7 @@ impl RawError {
             ("mastercard", Some(code @ 26..=30)) => (code - 25) * 48,
             _ => 0,
         };
-        Some(Duration::from_secs(hours * 3_600))
+        Some(Duration::from_hours(hours))
     }
 
     /// Decides whether a declined charge may be tried again: by the card network's advice, else by

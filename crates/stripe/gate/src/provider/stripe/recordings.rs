@@ -76,7 +76,7 @@ impl Table {
 
 async fn sandbox_answer(situation: &Situation) -> Answer {
     let settings = Settings {
-        processing: Duration::from_secs(3_600),
+        processing: Duration::from_hours(1),
         ..Settings::default()
     };
     let sandbox = SandboxHandle::new(Env::real(), settings).expect("a sandbox");
