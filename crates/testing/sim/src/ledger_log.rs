@@ -27,7 +27,7 @@ pub struct LedgerLog {
     replies: Vec<Vec<ReplyDigest>>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct LogEntry {
     /// Set for the first entry after a restore: the hash of the restored ledger.
     restored: Option<ShortHash>,
@@ -40,24 +40,36 @@ pub struct LogEntry {
 pub struct LogRecorder(Rc<RefCell<Recording>>);
 
 struct Recording {
-    entries: Vec<LogEntry>,
-    replies: Vec<Vec<ReplyDigest>>,
+    /// The history that has the newest entry.
+    current: History,
+    /// The histories that a restore has left. Their cluster may come back and go on.
+    others: Vec<History>,
     /// The hash after each entry. The state counts its entries, so a known hash means that a node
     /// has applied a recorded entry.
     hashes: BTreeSet<[u8; 32]>,
-    hash_last: [u8; 32],
-    /// The position of the first entry that follows neither the entry before it nor a restore.
+    /// The position of the first entry that follows neither a history nor a restore.
     first_gap: Option<usize>,
+}
+
+/// The entries that have led to one cluster's state.
+#[derive(Clone)]
+struct History {
+    entries: Vec<LogEntry>,
+    replies: Vec<Vec<ReplyDigest>>,
+    hash_last: [u8; 32],
 }
 
 impl LogRecorder {
     /// Starts to record. Call it before the first step of the simulation.
     pub fn start() -> LogRecorder {
         let recording = Rc::new(RefCell::new(Recording {
-            entries: Vec::new(),
-            replies: Vec::new(),
+            current: History {
+                entries: Vec::new(),
+                replies: Vec::new(),
+                hash_last: Ledger::new(Config::default()).state_hash(),
+            },
+            others: Vec::new(),
             hashes: BTreeSet::new(),
-            hash_last: Ledger::new(Config::default()).state_hash(),
             first_gap: None,
         }));
         let shared = recording.clone();
@@ -65,17 +77,19 @@ impl LogRecorder {
         LogRecorder(recording)
     }
 
-    /// Returns the log. Fails if the entries are not one history, as when two nodes disagree.
+    /// Returns the log of the cluster that has applied the last entry. Fails if an entry belongs to
+    /// no history, as when two nodes disagree.
     pub fn finish(self, name: String) -> Result<LedgerLog> {
         let mut recording = self.0.borrow_mut();
-        ensure!(!recording.entries.is_empty(), "no node applied an entry");
         if let Some(nth) = recording.first_gap {
             bail!("entry {nth} of {name} follows neither the entry before nor a restore");
         }
+        let history = &mut recording.current;
+        ensure!(!history.entries.is_empty(), "no node applied an entry");
         Ok(LedgerLog {
             name,
-            entries: std::mem::take(&mut recording.entries),
-            replies: std::mem::take(&mut recording.replies),
+            entries: std::mem::take(&mut history.entries),
+            replies: std::mem::take(&mut history.replies),
         })
     }
 }
@@ -85,18 +99,27 @@ impl Recording {
         if !self.hashes.insert(observed.hash_after) {
             return;
         }
-        let has_jumped = observed.hash_before != self.hash_last;
-        if has_jumped && !observed.awaited_restore {
-            self.first_gap.get_or_insert(self.entries.len());
+        let is_continued = |history: &History| history.hash_last == observed.hash_before;
+        let mut restored = None;
+        if !is_continued(&self.current) {
+            if let Some(other) = self.others.iter_mut().find(|other| is_continued(other)) {
+                std::mem::swap(&mut self.current, other);
+            } else if observed.awaited_restore {
+                self.others.push(self.current.clone());
+                restored = Some(shorten(&observed.hash_before));
+            } else {
+                self.first_gap.get_or_insert(self.current.entries.len());
+            }
         }
-        self.hash_last = observed.hash_after;
-        self.entries.push(LogEntry {
-            restored: has_jumped.then(|| shorten(&observed.hash_before)),
+        let history = &mut self.current;
+        history.hash_last = observed.hash_after;
+        history.entries.push(LogEntry {
+            restored,
             stamp: observed.batch.stamp,
             batch: observed.batch.commands.clone(),
             hash_after: shorten(&observed.hash_after),
         });
-        self.replies.push(reply_digests(observed.applied));
+        history.replies.push(reply_digests(observed.applied));
     }
 }
 

@@ -3,14 +3,17 @@
 //! provider's books judge them first, and then each must end as its row in `STORIES` says.
 //!
 //! The stories of the modules below follow. With them, the scenario sends every command about own
-//! invoices that needs no restore, so that a release's recorded logs have each.
+//! invoices that needs no restore, and those that the shop lacks. So a release's recorded logs have
+//! each.
 
 mod changes;
+mod days;
 mod endings;
 mod later_news;
 mod operator;
 mod reports;
 mod whole_ledger;
+mod worker_calls;
 
 use std::time::Duration;
 
@@ -117,9 +120,11 @@ pub fn run(world: &mut World) -> Result<()> {
     play_payment_stories(world)?;
     let side_by_side = [
         changes::STORIES,
+        days::STORIES,
         later_news::STORIES,
         operator::STORIES,
         reports::STORIES,
+        worker_calls::STORIES,
     ];
     endings::play_all(world, side_by_side.into_iter().flatten())?;
     whole_ledger::play_each(world)?;

@@ -23,6 +23,7 @@ pub const STORIES: &[StoryWithEnding] = &[
     ending!(a_late_return_does_not_undo_its_reversal, Paid, charged: 80),
     ending!(a_late_reversal_leaves_a_second_chargeback, Failed, charged: 0, listed: MoneyReturned),
     ending!(a_reversal_without_a_date_waits_for_a_person, Paid, charged: 80),
+    ending!(checked_news_needs_no_date, Paid, charged: 50),
     ending!(a_failed_refund_is_listed, Paid, charged: 80, listed: RefundFailed),
     ending!(a_chargeback_under_a_second_id_is_a_question, Failed, charged: 0, listed: MoneyReturned),
     ending!(a_chargeback_under_a_joined_id_counts, Failed, charged: 0, listed: MoneyReturned),
@@ -72,13 +73,13 @@ async fn join_ids(stage: &Stage, payment: &Payment) -> Result<()> {
     stage.act(Action::AnswerEntry(join)).await
 }
 
-async fn answer(stage: &Stage, entry: &str, answer: EntryAnswer) -> Result<()> {
+pub async fn answer(stage: &Stage, entry: &str, answer: EntryAnswer) -> Result<()> {
     let answer = v1::AnswerEntryAction::new(&stage.invoice, entry, answer);
     stage.act(Action::AnswerEntry(answer)).await
 }
 
 /// Fails unless the invoice is listed, and its only question has this cause.
-async fn expect_question(stage: &Stage, doubt: EntryDoubt) -> Result<()> {
+pub async fn expect_question(stage: &Stage, doubt: EntryDoubt) -> Result<()> {
     stage
         .expect(InvoiceStatus::Review, Some(PersonReason::Question))
         .await?;
@@ -92,7 +93,7 @@ async fn expect_question(stage: &Stage, doubt: EntryDoubt) -> Result<()> {
     Ok(())
 }
 
-async fn expect_refunded(stage: &Stage, amount: i64) -> Result<()> {
+pub async fn expect_refunded(stage: &Stage, amount: i64) -> Result<()> {
     let known = stage.client.get_balance(&stage.invoice, false).await?;
     let balance = known.balance.unwrap_or_default();
     ensure!(
@@ -133,6 +134,15 @@ async fn a_reversal_without_a_date_waits_for_a_person(stage: &Stage) -> Result<(
     new_card_is_stopped(stage, ChargeReason::NeedsPerson).await?;
     expect_question(stage, EntryDoubt::UnclearReversal).await?;
     answer(stage, &won.return_id(), EntryAnswer::Reversed).await
+}
+
+async fn checked_news_needs_no_date(stage: &Stage) -> Result<()> {
+    stage.pay(stage.bill(80)).await?;
+    for status in [Returned, Won, Refunded(30)] {
+        let seen = stage.change(status).await?;
+        stage.tell(news_of(&seen).checked()).await?;
+    }
+    expect_refunded(stage, 30).await
 }
 
 async fn a_failed_refund_is_listed(stage: &Stage) -> Result<()> {

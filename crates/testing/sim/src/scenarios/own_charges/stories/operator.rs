@@ -5,10 +5,10 @@ use std::time::{Duration, UNIX_EPOCH};
 use anyhow::{Context, Result};
 use billing_client::v1::act_request::Action;
 use billing_client::v1::{self, ChargeReason, EntryKind, InvoiceStatus, PersonReason};
-use billing_client::{ChargeOutcome, OwnCharge, PaymentNews};
+use billing_client::{AcquireOptions, ChargeOutcome, OwnCharge, PaymentNews};
 
 use super::super::books::Status::{Failed, Pending, Refunded, Returned, Succeeded};
-use super::super::setup::{CURRENCY, failure, news_of};
+use super::super::setup::{CURRENCY, PROVIDER, TTL, failure, news_of};
 use super::super::stage::Fate::{Answered, RequestLost, ResponseLost};
 use super::super::stage::{EVIDENCE, Stage, expect_refusal};
 use super::endings::{StoryWithEnding, ending};
@@ -28,6 +28,7 @@ pub const STORIES: &[StoryWithEnding] = &[
     ending!(a_struck_transfer_is_owed_again, Paid, charged: 80),
     ending!(a_payment_too_many_is_split, Paid, charged: 80),
     ending!(a_deferral_holds_until_it_is_lifted, Paid, charged: 80),
+    ending!(a_pause_of_one_provider_stops_only_its_charges, Paid, charged: 80),
     ending!(a_cancellation_holds_until_a_requeue, Paid, charged: 80),
     ending!(an_operator_corrects_a_total_without_versions, Paid, charged: 85),
     ending!(a_refund_of_a_payment_with_two_entries_is_goodwill, Paid, charged: 70),
@@ -261,6 +262,22 @@ async fn a_deferral_holds_until_it_is_lifted(stage: &Stage) -> Result<()> {
         .await?;
     stage.act(defer(None)).await?;
     stage.pay(stage.bill(80)).await
+}
+
+async fn a_pause_of_one_provider_stops_only_its_charges(stage: &Stage) -> Result<()> {
+    const PAUSED: &str = "paused-psp";
+    let client = &stage.client;
+    let charge = stage.bill(80).provider(PAUSED);
+    client.pause_provider(PAUSED, true, "an incident").await?;
+    stage
+        .is_stopped(charge.clone(), ChargeReason::Paused)
+        .await?;
+    let second = stage.for_another_invoice();
+    second.pay(second.bill(80).provider(PROVIDER)).await?;
+    client.pause_provider(PAUSED, false, "it is over").await?;
+    let options = AcquireOptions::default().ttl(TTL);
+    let lease = client.acquire(&stage.invoice, "app", options).await?;
+    stage.pay(charge.under_lease(lease.token())).await
 }
 
 /// Each release has added a call that cancels.

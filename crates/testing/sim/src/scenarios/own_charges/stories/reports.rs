@@ -17,6 +17,7 @@ use super::{FLIGHT_MS, RETRY_MS};
 pub const STORIES: &[StoryWithEnding] = &[
     ending!(each_outcome_counts_while_the_function_runs, Paid, charged: 80),
     ending!(each_outcome_counts_after_the_function, Paid, charged: 80),
+    ending!(a_decline_may_name_its_payment, Paid, charged: 80),
     ending!(a_permission_that_was_given_back_needs_no_person, Paid, charged: 80),
 ];
 
@@ -170,6 +171,27 @@ async fn each_outcome_counts_after_the_function(stage: &Stage) -> Result<()> {
         function_ended: true,
     };
     holder.report_each_outcome().await
+}
+
+async fn a_decline_may_name_its_payment(stage: &Stage) -> Result<()> {
+    for function_ended in [false, true] {
+        let holder = Holder {
+            stage,
+            function_ended,
+        };
+        let permission = holder.begin().await?;
+        let declined = Outcome::Declined(finish_request::Declined {
+            code: "do_not_honor".to_owned(),
+            retry_in_ms: RETRY_IN.as_millis() as u64,
+            never: false,
+            payment_id: holder.send(&permission, Failed),
+        });
+        holder
+            .finish(&permission, declined, ChargeReason::NotBefore)
+            .await?;
+        stage.wait_ms(RETRY_MS).await;
+    }
+    stage.pay(stage.bill(80)).await
 }
 
 /// The response to the Begin is lost, and a copy of the request arrives after the GiveBack.
