@@ -12,5 +12,6 @@ mod conversion;
 mod logs;
 mod release_6;
 mod release_7;
+mod release_8;
 mod replica;
 mod replies;
