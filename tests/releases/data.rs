@@ -5,8 +5,7 @@ use std::{fs, process::Command};
 
 use anyhow::{Context, Result, ensure};
 use billing_client::v1;
-use billing_core::release::RELEASE;
-use billing_testkit::harness::{Cluster, NodeHost, TIMEOUT, binary, run, wait_until};
+use billing_testkit::harness::{Cluster, NodeHost, binary, run};
 use futures::TryStreamExt;
 use serde_json::{Value, json};
 
@@ -67,14 +66,10 @@ async fn check_invoices(cluster: &Cluster, release: &Release) -> Result<()> {
     Ok(())
 }
 
-/// Waits for the upgrade, and gives each PAID invoice its journal by news that changes no sum. Each
-/// must stay PAID, and no invoice may have other sums under today's rules.
+/// Gives each PAID invoice its journal by news that changes no sum. Each must stay PAID, and no
+/// invoice may have other sums under today's rules.
 async fn check_journals(cluster: &Cluster) -> Result<()> {
     let client = &cluster.client;
-    wait_until("the upgrade is finished", TIMEOUT, async || {
-        Ok(client.ledger(false).await?.release == RELEASE)
-    })
-    .await?;
     let all = v1::ListBalancesRequest::default();
     let invoices: Vec<_> = client.balances(all).try_collect().await?;
     for shown in invoices {

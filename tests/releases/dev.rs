@@ -1,7 +1,7 @@
 //! This version restores the backups of a released `billingctl dev`. `api.tar.xz` has them, and the
 //! lists that the release printed.
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use billing_core::release::JOURNAL;
 
 use crate::shared::{
@@ -20,9 +20,9 @@ async fn the_backup_of_billingctl_dev_keeps_every_balance() -> Result<()> {
         let backup = files.join("ledger.backup");
         let host = host_at_time_of(&backup)?;
         let mut cluster = restore_on(host, &backup, &files.join("restored")).await?;
-        pause_own_charges(&files.join("invoices.csv"), "own-")?;
-        let compared = check_csv(&cluster, "list", &files.join("invoices.csv")).await;
-        compared.context(release.version)?;
+        let list = files.join("invoices.csv");
+        pause_own_charges(&list, "own-")?;
+        check_csv(&cluster, release, "dev", "list", &list).await?;
         cluster.stop().await?;
     }
     Ok(())
@@ -36,8 +36,8 @@ async fn the_compressed_backup_of_billingctl_dev_keeps_every_movement() -> Resul
         let files = folder.path();
         unpack(&release.folder().join("api.tar.xz"), files)?;
         let mut cluster = restore(&files.join("ledger.backup.gz"), &files.join("restored")).await?;
-        let compared = check_csv(&cluster, "movements", &files.join("movements.csv")).await;
-        compared.context(release.version)?;
+        let movements = files.join("movements.csv");
+        check_csv(&cluster, release, "dev", "movements", &movements).await?;
         cluster.stop().await?;
     }
     Ok(())

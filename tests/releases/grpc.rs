@@ -1,4 +1,5 @@
-//! The gRPC API still has every method, field and enum value of every release.
+//! The gRPC API still has every method, field and enum value of the last release, with the same
+//! names, numbers and types.
 
 use std::fs;
 
@@ -7,22 +8,20 @@ use billing_proto::DESCRIPTORS;
 use prost::Message;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 
-use crate::shared::{facts::Facts, features::RELEASES};
+use crate::shared::{facts::Facts, features::last_release};
 
-/// Adds the members of each message, enum and service. Of the files in `services_only`, it leaves
-/// out the messages and enums.
-fn add_api(api: &mut Facts, descriptors: &[u8], services_only: &[&str]) -> Result<()> {
+/// Returns the members of each message, enum and service.
+fn api(descriptors: &[u8]) -> Result<Facts> {
+    let mut api = Facts::default();
     let files = FileDescriptorSet::decode(descriptors)?.file;
     ensure!(!files.is_empty(), "no descriptors");
     for file in files {
         let package = file.package();
-        if !services_only.contains(&file.name()) {
-            for message in &file.message_type {
-                add_message(api, package, message);
-            }
-            for values in &file.enum_type {
-                add_enum(api, package, values);
-            }
+        for message in &file.message_type {
+            add_message(&mut api, package, message);
+        }
+        for values in &file.enum_type {
+            add_enum(&mut api, package, values);
         }
         for service in &file.service {
             for method in &service.method {
@@ -38,7 +37,7 @@ fn add_api(api: &mut Facts, descriptors: &[u8], services_only: &[&str]) -> Resul
             }
         }
     }
-    Ok(())
+    Ok(api)
 }
 
 fn add_message(api: &mut Facts, scope: &str, message: &DescriptorProto) {
@@ -74,20 +73,9 @@ fn add_enum(api: &mut Facts, scope: &str, values: &EnumDescriptorProto) {
     }
 }
 
-/// The API of all releases together, and today's.
-fn apis(services_only: &[&str]) -> Result<(Facts, Facts)> {
-    let mut released = Facts::default();
-    let mut today = Facts::default();
-    for release in &RELEASES {
-        let descriptors = fs::read(release.folder().join("descriptors.binpb"))?;
-        add_api(&mut released, &descriptors, services_only)?;
-    }
-    add_api(&mut today, DESCRIPTORS, services_only)?;
-    Ok((released, today))
-}
-
 #[test]
-fn the_api_of_every_release_is_still_there() -> Result<()> {
-    let (released, today) = apis(&[])?;
-    today.check_includes(&released)
+fn the_api_of_the_last_release_is_still_there() -> Result<()> {
+    let release = last_release();
+    let released = api(&fs::read(release.folder().join("descriptors.binpb"))?)?;
+    api(DESCRIPTORS)?.check_includes(&released, release, "grpc")
 }

@@ -1,8 +1,10 @@
-//! What released versions wrote, and programs written for them, work with this version.
+//! What any released version has stored, and programs written for the last one, work with this
+//! version. `tests/released/README.md` describes the files.
 
-#[macro_use]
 mod shared;
 
+mod archive;
+mod breaks;
 mod data;
 mod dev;
 mod flags;
@@ -12,5 +14,5 @@ mod openapi;
 mod output;
 mod own_charges;
 mod own_lives;
-mod rust_items;
+mod settings;
 mod table;

@@ -9,8 +9,8 @@ use billing_testkit::harness::{Cluster, ClusterOptions, binary, run};
 
 use crate::shared::{
     commands::{CHANGES, Commands, ReleasedLedger},
-    facts::{Facts, Part},
-    features::{FACTS, HTTP_API, Release, since},
+    facts::Facts,
+    features::{FACTS, HTTP_API, Release, last_release, since},
     printed::Compare,
 };
 
@@ -98,7 +98,7 @@ async fn outputs(release: &Release) -> Result<Facts> {
 async fn commands_print_what_the_release_printed_for_its_data() -> Result<()> {
     for release in since(FACTS) {
         let outputs = outputs(release).await?;
-        outputs.check_part(release, "output.txt", Part::Product)?;
+        outputs.check(release, "output")?;
     }
     Ok(())
 }
@@ -119,7 +119,7 @@ fn a_bundle_keeps_its_files_and_settings() -> Result<()> {
         let (file, fact) = line.split_once(':').context("no file")?;
         facts.add(file, fact);
     }
-    since(HTTP_API).try_for_each(|release| facts.check(release, "bundle.txt"))
+    since(HTTP_API).try_for_each(|release| facts.check(release, "bundle"))
 }
 
 /// `process/shared/prometheus.rs` checks that the page lists exactly the metrics that exist. A
@@ -141,5 +141,5 @@ fn every_released_metric_keeps_its_name_and_labels() -> Result<()> {
             }
         }
     }
-    facts.check_all("metrics.txt")
+    facts.check(last_release(), "metrics")
 }

@@ -2,12 +2,16 @@
 //! running debits, fees, returns, refunds and cancellations. `own.tar.xz` has the folder of that
 //! killed node, its backup, and the lists that it printed.
 
-use std::{env, fs, iter, path::Path};
+use std::{
+    env, fs, iter,
+    path::{Path, PathBuf},
+};
 
-use anyhow::{Context, Result, ensure};
-use billing_core::release::{ONE_SUM, RELEASE};
+use anyhow::{Context, Result};
 use billing_testkit::harness::{
-    Cluster, TIMEOUT, binary, run, steps::python_with_client, wait_until,
+    Cluster, TIMEOUT, binary, run,
+    steps::{python_with_client, repository_path},
+    wait_until,
 };
 
 use crate::shared::{
@@ -15,8 +19,6 @@ use crate::shared::{
     node::{host_at_time_of, restore_on, start, unpack},
     printed::{check_csv, pause_own_charges},
 };
-
-const PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/releases/own_lives.py");
 
 /// Unpacks the release's `own.tar.xz` to `files`, and starts its node. The node's clock shows that
 /// day, because a debit that has run for weeks needs a person.
@@ -27,43 +29,11 @@ async fn start_released_node(release: &Release, files: &Path) -> Result<Cluster>
     start(host, &files.join("cluster"), move_data).await
 }
 
-/// Rewrites the list of version 0.7, in which four totals still wait. The upgrade lets them count.
-fn count_waiting_totals(list: &Path) -> Result<()> {
-    // The invoice, its cells in 0.7, and those cells now.
-    let changes = [
-        ("debit-fee", "4900,EUR", "5400,EUR"),
-        ("debit-fee", "4900,0,0,0,0,4900", "5400,0,0,0,0,5400"),
-        ("discount-refunded", "4900,EUR", "4000,EUR"),
-        ("discount-refunded", "4900,0,4900,900", "4000,0,4900,900"),
-        ("discount-refunded", "NEEDS_PERSON,INVOICE_CHANGED", ","),
-        ("fee-elsewhere", "4900,EUR", "5400,EUR"),
-        ("fee-open", "4900,EUR", "5400,EUR"),
-        ("fee-open", "4900,0,4900,0", "5400,0,4900,0"),
-    ];
-    let recorded = fs::read_to_string(list)?;
-    let mut rows: Vec<String> = recorded.lines().map(str::to_owned).collect();
-    for (invoice, before, after) in changes {
-        let start = format!("{invoice},");
-        let row = rows.iter_mut().find(|row| row.starts_with(&start));
-        let row = row.context(invoice)?;
-        ensure!(row.matches(before).count() == 1, "{before} in {row}");
-        *row = row.replace(before, after);
-    }
-    Ok(fs::write(list, rows.join("\n"))?)
-}
-
 async fn check_lists(release: &Release, cluster: &Cluster, files: &Path) -> Result<()> {
-    if release.number < ONE_SUM {
-        wait_until("the upgrade is finished", TIMEOUT, async || {
-            let views = cluster.views().await;
-            let mut views = views.iter().flatten();
-            Ok(views.any(|view| view.release_in_use == RELEASE))
-        })
-        .await?;
-        count_waiting_totals(&files.join("invoices.csv"))?;
-    }
-    check_csv(cluster, "list", &files.join("invoices.csv")).await?;
-    check_csv(cluster, "movements", &files.join("movements.csv")).await
+    let list = files.join("invoices.csv");
+    check_csv(cluster, release, "own", "list", &list).await?;
+    let movements = files.join("movements.csv");
+    check_csv(cluster, release, "own", "movements", &movements).await
 }
 
 #[tokio::test]
@@ -89,6 +59,14 @@ async fn the_backup_with_own_invoices_gives_the_same_lists() -> Result<()> {
         let backup = files.join("ledger.backup");
         let host = host_at_time_of(&backup)?;
         let mut cluster = restore_on(host, &backup, &files.join("restored")).await?;
+        // An invoice counts as paused only once the wait after its decline is over.
+        wait_until("no invoice awaits its application", TIMEOUT, async || {
+            let list = cluster
+                .billingctl(&["invoice", "list", "-o", "csv"])
+                .await?;
+            Ok(!list.expect(0, &[])?.contains("AWAITS_APPLICATION"))
+        })
+        .await?;
         pause_own_charges(&files.join("invoices.csv"), "")?;
         check_lists(release, &cluster, files)
             .await
@@ -96,6 +74,18 @@ async fn the_backup_with_own_invoices_gives_the_same_lists() -> Result<()> {
         cluster.stop().await?;
     }
     Ok(())
+}
+
+/// Returns the program that has made the release's own invoices, and the words that its step `check`
+/// prints if it has continued them all.
+fn program_of(release: &Release) -> (PathBuf, &'static str) {
+    if release.number == OWN_LIVES {
+        let program = repository_path("tests/releases/own_lives.py");
+        (program, "0 own invoices differ")
+    } else {
+        let program = release.folder().join("guide_program.py");
+        (program, "0 invoices differ")
+    }
 }
 
 #[tokio::test]
@@ -112,11 +102,14 @@ async fn a_program_continues_the_lives_of_a_releases_own_invoices() -> Result<()
         };
         let folder = tempfile::tempdir()?;
         let mut cluster = start_released_node(release, folder.path()).await?;
+        let (program, none_differ) = program_of(release);
         python
-            .args([PROGRAM, "check", &cluster.endpoint(1)])
+            .arg(program)
+            .args(["check", &cluster.endpoint(1)])
+            .current_dir(&folder)
             .env("PATH", &path);
         run(&mut python)?
-            .expect(0, &["0 own invoices differ"])
+            .expect(0, &[none_differ])
             .context(release.version)?;
         cluster.stop().await?;
     }

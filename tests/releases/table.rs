@@ -1,9 +1,4 @@
-//! The table of the released versions is `RELEASES` in billing-testkit. `shared/features.rs` says
-//! which version has which feature.
-//!
-//! To add a version, add its row there, and its folder in `tests/released/`, whose README lists the
-//! files. Then run the binaries `releases` of both packages, one after the other, with the
-//! version's programs and `RECORD_RELEASE=VERSION`. That writes its facts. Never record one again.
+//! The changelog names each version of `RELEASES`, and the manifests name this version.
 
 use billing_testkit::harness::RELEASES;
 

@@ -6,10 +6,7 @@ use std::process::Command;
 use anyhow::Result;
 use billing_testkit::harness::{binary, run};
 
-use super::{
-    facts::{Facts, Part},
-    features::{FACTS, since},
-};
+use super::{facts::Facts, features::last_release};
 
 /// The entries of a help text, each with its section and on one line. An entry begins with an
 /// indentation of at most 6, and its description continues with more.
@@ -138,11 +135,11 @@ fn add_command(facts: &mut Facts, command: &str, program: &str) -> Result<()> {
     Ok(())
 }
 
-/// Fails unless the programs of this part have all that any release has recorded about them.
-pub fn check_flags(programs: &[&str], part: Part) -> Result<()> {
+/// Fails unless the programs have all that the last release has recorded for this comparison.
+pub fn check_flags(programs: &[&str], comparison: &str) -> Result<()> {
     let mut facts = Facts::default();
     for program in programs {
         add_command(&mut facts, program, &help(program)?)?;
     }
-    since(FACTS).try_for_each(|release| facts.check_part(release, "flags.txt", part))
+    facts.check(last_release(), comparison)
 }

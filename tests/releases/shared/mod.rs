@@ -1,11 +1,9 @@
 //! What the tests of releases share with those of the Stripe worker in `tests/stripe/releases/`. It
 //! needs no program but `billingd` and `billingctl`.
 
-#![allow(dead_code, unused_macros, reason = "each package uses a part")]
+#![allow(dead_code, reason = "each package uses a part")]
 
-#[macro_use]
-pub mod rust_macros;
-
+pub mod breaks;
 pub mod commands;
 pub mod facts;
 pub mod features;

@@ -3,14 +3,15 @@
 use std::{fs, path::Path, process::Command};
 
 use anyhow::{Context, Result};
+use billing_core::release::RELEASE;
 use billing_testkit::harness::{
-    Cluster, ClusterOptions, NodeHost, binary, faketime, free_ports, run,
+    Cluster, ClusterOptions, NodeHost, TIMEOUT, binary, faketime, free_ports, run, wait_until,
 };
 use jiff::Timestamp;
 use serde_json::Value;
 
-/// Starts a cluster of one node. `create_data` gets the path of its data folder and the value of
-/// `--peers`.
+/// Starts a cluster of one node, and waits until its ledger uses today's release. `create_data` gets
+/// the path of its data folder and the value of `--peers`.
 pub async fn start(
     host: NodeHost,
     folder: &Path,
@@ -26,7 +27,13 @@ pub async fn start(
     );
     fs::create_dir_all(folder)?;
     create_data(&folder.join("node-1"), &peers)?;
-    Cluster::start(options).await
+    let cluster = Cluster::start(options).await?;
+    wait_until("the upgrade is finished", TIMEOUT, async || {
+        let leader = cluster.leader().await;
+        Ok(leader.is_some_and(|view| view.release_in_use == RELEASE))
+    })
+    .await?;
+    Ok(cluster)
 }
 
 /// Starts a cluster of one node from a backup.

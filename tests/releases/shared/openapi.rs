@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::Result;
 use serde_json::Value;
 
-use super::{facts::Facts, features::since};
+use super::{breaks, facts::Facts, features::last_release};
 
 /// Adds what `node` and the nodes below it say. Follows references within `file`.
 fn add_node(api: &mut Facts, file: &Value, subject: &str, node: &Value) {
@@ -82,12 +82,13 @@ pub fn breaking_changes(released: &Value, today: &Value) -> Vec<String> {
         .collect()
 }
 
-/// Compares `today` with the file `name` of each release from the number `first` on.
-pub fn check_releases(first: u32, name: &str, today: &str) -> Result<()> {
-    for release in since(first) {
-        let released = serde_json::from_slice(&fs::read(release.folder().join(name))?)?;
-        let broken = breaking_changes(&released, &serde_json::from_str(today)?);
-        assert!(broken.is_empty(), "{}: {broken:#?}", release.version);
-    }
-    Ok(())
+/// Compares `today` with the last release's file `COMPARISON.json`.
+pub fn check_last_release(comparison: &str, today: &str) -> Result<()> {
+    let release = last_release();
+    let released = fs::read(release.folder().join(format!("{comparison}.json")))?;
+    let broken = breaking_changes(
+        &serde_json::from_slice(&released)?,
+        &serde_json::from_str(today)?,
+    );
+    breaks::check(release, comparison, &broken)
 }

@@ -6,7 +6,7 @@ use anyhow::Result;
 use billing_testkit::harness::Cluster;
 use serde_json::Value;
 
-use super::facts::Facts;
+use super::{facts::Facts, features::Release};
 
 /// The parts of a command's output that the test compares.
 #[derive(Clone, Copy, PartialEq)]
@@ -83,7 +83,14 @@ pub fn add_csv(facts: &mut Facts, subject: &str, csv: &str, compare: Compare) {
 }
 
 /// Fails unless `billingctl invoice SUBCOMMAND` prints the rows and columns of the recorded file.
-pub async fn check_csv(cluster: &Cluster, subcommand: &str, recorded: &Path) -> Result<()> {
+/// The comparison is named `FIXTURE-SUBCOMMAND`.
+pub async fn check_csv(
+    cluster: &Cluster,
+    release: &Release,
+    fixture: &str,
+    subcommand: &str,
+    recorded: &Path,
+) -> Result<()> {
     let listed = cluster
         .billingctl(&["invoice", subcommand, "-o", "csv"])
         .await?;
@@ -92,7 +99,7 @@ pub async fn check_csv(cluster: &Cluster, subcommand: &str, recorded: &Path) -> 
         add_csv(&mut facts, subcommand, &csv, Compare::Values);
         facts
     });
-    today.check_includes(&released)
+    today.check_includes(&released, release, &format!("{fixture}-{subcommand}"))
 }
 
 /// Rewrites the recorded list as the release prints it after a restore. Charges are paused then, so

@@ -107,7 +107,7 @@ fn recorded_events(files: &Path) -> Result<Value> {
 }
 
 /// Fails unless the API gives the recorded invoices, and its events begin with the recorded ones.
-async fn check_answers(files: &Path, api: &str) -> Result<()> {
+async fn check_answers(release: &Release, files: &Path, api: &str) -> Result<()> {
     let mut released = Facts::default();
     let mut today = Facts::default();
     let get = async |path: &str| {
@@ -144,7 +144,7 @@ async fn check_answers(files: &Path, api: &str) -> Result<()> {
             );
         }
     }
-    today.check_includes(&released)
+    today.check_includes(&released, release, "dev-answers")
 }
 
 /// Fails unless each invoice's oldest `paid` event is marked as the first, and no other one is.
@@ -243,7 +243,7 @@ async fn the_folder_of_billingctl_dev_gives_the_same_answers_and_charges_on() ->
         let folder = tempfile::tempdir()?;
         let files = folder.path();
         let dev = ReleasedDev::start(release, files).await?;
-        let answered = check_answers(files, &dev.api).await;
+        let answered = check_answers(release, files, &dev.api).await;
         answered.context(release.version)?;
         let charged = charge_new_row(files, &dev.endpoint, &dev.sandbox).await;
         charged.context(release.version)?;

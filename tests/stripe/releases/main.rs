@@ -1,7 +1,6 @@
-//! What released versions of the Stripe worker wrote, and programs written for them, work with this
-//! version.
+//! What any released version of the Stripe worker has stored, and programs written for the last
+//! one, work with this version.
 
-#[macro_use]
 #[path = "../../releases/shared/mod.rs"]
 mod shared;
 
@@ -10,4 +9,3 @@ mod flags;
 mod old_programs;
 mod openapi;
 mod output;
-mod rust_items;

@@ -1,19 +1,16 @@
-//! The HTTP API still has every released route, parameter, status and field, and accepts every
-//! request that it accepted. `process/api/manual.rs` checks that the worker follows the same file.
+//! The HTTP API still has every route, parameter, status and field of the last release, and accepts
+//! every request that it accepted. `process/api/manual.rs` checks that the worker follows the file.
 
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
-use crate::shared::{
-    features::HTTP_API,
-    openapi::{breaking_changes, check_releases},
-};
+use crate::shared::openapi::{breaking_changes, check_last_release};
 
 const TODAY: &str = include_str!("../../../docs/reference/openapi.json");
 
 #[test]
-fn the_http_api_of_every_release_is_still_there() -> Result<()> {
-    check_releases(HTTP_API, "openapi.json", TODAY)
+fn the_http_api_of_the_last_release_is_still_there() -> Result<()> {
+    check_last_release("openapi", TODAY)
 }
 
 #[test]

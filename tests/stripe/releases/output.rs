@@ -8,7 +8,6 @@ use billing_testkit::harness::{Provider, TEST_KEY};
 
 use crate::shared::{
     commands::{CHANGES, Commands, ReleasedLedger},
-    facts::Part,
     features::{FACTS, since},
     printed::Compare,
 };
@@ -49,7 +48,7 @@ async fn the_workers_commands_print_what_the_release_printed_for_its_data() -> R
             .placeholders
             .push(("PUBLIC_KEY", key.trim().to_owned()));
         let outputs = ledger.run(&COMMANDS)?;
-        outputs.check_part(release, "output.txt", Part::Stripe)?;
+        outputs.check(release, "worker-output")?;
         ledger.cluster.stop().await?;
     }
     Ok(())

@@ -9,7 +9,6 @@ mod journal;
 mod leases;
 mod own_charges;
 mod pipeline;
-mod released_api;
 mod sessions;
 mod streams;
 mod watches;

@@ -15,6 +15,8 @@ mod output;
 mod progress;
 mod reconcile;
 mod recover;
+#[cfg(test)]
+mod released_settings;
 mod secret_files;
 mod signals;
 mod source_args;

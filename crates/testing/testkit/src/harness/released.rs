@@ -24,8 +24,8 @@ pub struct Release {
     pub number: u32,
 }
 
-/// Oldest first. `tests/releases/table.rs` says how to add one.
-pub static RELEASES: [Release; 7] = [
+/// Oldest first. `tests/released/README.md` says how to add one.
+pub static RELEASES: [Release; 8] = [
     Release::new("0.1", "ff7b829", 1),
     Release::new("0.2", "27cb240", 2),
     Release::new("0.3", "1f04459", 3),
@@ -33,6 +33,7 @@ pub static RELEASES: [Release; 7] = [
     Release::new("0.5", "6b8c81c", 5),
     Release::new("0.6", "5d241035", 6),
     Release::new("0.7", "006cc36f", 7),
+    Release::new("0.8", "48f95f1d", 8),
 ];
 
 impl Release {
