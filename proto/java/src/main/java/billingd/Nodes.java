@@ -194,11 +194,13 @@ final class Nodes {
                 }
             }
         }
-        String why = names.isEmpty()
-                ? "no node names its ledger (each must have version 0.8 or later): "
-                        + unavailable(replies).getMessage()
-                : "the endpoints have different ledgers: " + names;
-        throw new Unavailable(why);
+        if (!names.isEmpty()) {
+            throw new Unavailable("the endpoints have different ledgers: " + names);
+        }
+        boolean isReached = replies.values().stream().anyMatch(reply -> !reply.isTurnedAway());
+        String hint = isReached ? " (are they nodes of version 0.8 or later?)" : "";
+        throw new Unavailable(
+                "no node names its ledger" + hint + ": " + unavailable(replies).getMessage());
     }
 
     private Copies copies(String route, Request request, CopyBudget paidFrom, Duration wait) {
