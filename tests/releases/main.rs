@@ -9,6 +9,7 @@ mod data;
 mod dev;
 mod flags;
 mod grpc;
+mod manual;
 mod old_programs;
 mod openapi;
 mod output;

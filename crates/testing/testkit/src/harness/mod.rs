@@ -39,6 +39,6 @@ pub use ports::{free_ports, is_free};
 pub use postgres::Postgres;
 pub use process::{HTTP_LISTEN, Output, Process, Signal, binary};
 pub use provider::{Provider, TEST_KEY};
-pub use released::{RELEASES, Release, ReleasedPrograms};
+pub use released::{RELEASES, Release, ReleasedPrograms, build_client};
 pub use virtual_network::VirtualNetwork;
 pub use wait::{TIMEOUT, wait_for, wait_until};

@@ -8,12 +8,14 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 
-use super::binary;
+use super::{binary, run};
 
 /// The root of the repository.
 const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
 
 const PROGRAMS: [&str; 3] = ["billingd", "billing-worker", "billingctl"];
+/// Builds the Rust client, with the libraries that its examples use.
+const CLIENT: [&str; 3] = ["--example", "charge_once", "--message-format=json"];
 
 /// A released version.
 #[derive(Debug)]
@@ -57,6 +59,24 @@ impl Release {
         name == self.version || name == self.commit
     }
 
+    /// Writes these of its files and folders to `folder`. No paths: all of them.
+    pub fn write_files(&self, paths: &[&str], folder: &Path) -> Result<()> {
+        write_source(self.commit, paths, folder)
+    }
+
+    /// As [`build_client`], for its client.
+    pub fn build_client(&self) -> Result<String> {
+        let builds = Builds::lock()?;
+        let source = builds.unpack(self.commit)?;
+        let messages = builds.work().join("messages.json");
+        let mut build = debug_build(&builds.target);
+        build.args(CLIENT).stdout(fs::File::create(&messages)?);
+        compile(build, &source)?;
+        let messages = fs::read_to_string(messages)?;
+        builds.remove_work()?;
+        Ok(messages)
+    }
+
     /// Builds one of its programs as its own `make build` does, which takes minutes. Later calls
     /// find the program in `target/released/COMMIT/optimized/`.
     pub fn optimized(&self, name: &str) -> Result<PathBuf> {
@@ -71,6 +91,16 @@ impl Release {
         builds.remove_work()?;
         Ok(program)
     }
+}
+
+/// Builds today's Rust client, unless `make debug` has. Returns Cargo's JSON messages, which name the
+/// file of each library.
+pub fn build_client() -> Result<String> {
+    let mut build = cargo();
+    build
+        .args(["build", "--locked", "--workspace"])
+        .args(CLIENT);
+    run(build.current_dir(REPOSITORY))?.expect(0, &[])
 }
 
 /// The unoptimized programs of a released version.
@@ -145,7 +175,7 @@ impl Builds {
         self.remove_work()?;
         let source = self.work().join(commit);
         fs::create_dir_all(&source)?;
-        write_source(commit, &source)?;
+        write_source(commit, &[], &source)?;
         Ok(source)
     }
 
@@ -158,9 +188,9 @@ impl Builds {
 }
 
 /// Writes the files of `commit` to `folder`.
-fn write_source(commit: &str, folder: &Path) -> Result<()> {
+fn write_source(commit: &str, paths: &[&str], folder: &Path) -> Result<()> {
     let mut git = Command::new("git");
-    git.args(["-C", REPOSITORY, "archive", commit]);
+    git.args(["-C", REPOSITORY, "archive", commit]).args(paths);
     let mut archive = git.stdout(Stdio::piped()).spawn().context("run git")?;
     let files = archive.stdout.take().context("the output of git")?;
     let mut tar = Command::new("tar");
@@ -177,14 +207,20 @@ fn write_source(commit: &str, folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Builds [`PROGRAMS`], and returns their folder. Cargo keeps its intermediate files in
-/// `own_target`, and so finds the dependencies that have not changed since the release.
+/// Builds [`PROGRAMS`], and returns their folder.
 fn compile_programs(source: &Path, own_target: &Path) -> Result<PathBuf> {
+    let mut build = debug_build(own_target);
+    build.args(PROGRAMS.iter().flat_map(|name| ["--bin", name]));
+    Ok(compile(build, source)?.join("debug"))
+}
+
+/// A `cargo build` for a release. It keeps its intermediate files in `own_target`, and so finds the
+/// dependencies that have not changed since the release.
+fn debug_build(own_target: &Path) -> Command {
     let mut build = cargo();
     build
         // The whole workspace gives the dependencies the features of `make debug`.
         .args(["build", "--locked", "--workspace"])
-        .args(PROGRAMS.iter().flat_map(|name| ["--bin", name]))
         .env("CARGO_BUILD_BUILD_DIR", own_target)
         // Cargo caches what a wrapper compiles under other names. So the release's crates do not
         // overwrite ours.
@@ -192,7 +228,7 @@ fn compile_programs(source: &Path, own_target: &Path) -> Result<PathBuf> {
         // Cargo merges our manifest's profiles into the release's, and ignores its other tables.
         .args(["--config", &format!("{REPOSITORY}/Cargo.toml")])
         .env("CARGO_INCREMENTAL", "0");
-    Ok(compile(build, source)?.join("debug"))
+    build
 }
 
 /// Builds a program with the command of the release's `make build`, and returns its folder. The
@@ -216,7 +252,17 @@ fn compile_optimized(source: &Path, name: &str) -> Result<PathBuf> {
 }
 
 fn cargo() -> Command {
-    Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    // The test runner sets these variables. ring's build script watches them, so Cargo would compile
+    // ring and all that depends on it again.
+    for (name, _) in env::vars_os() {
+        let prefixes = ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"];
+        let text = name.to_string_lossy();
+        if prefixes.iter().any(|prefix| text.starts_with(prefix)) {
+            cargo.env_remove(&name);
+        }
+    }
+    cargo
 }
 
 /// Runs a `cargo build` in `source`, and returns its target folder, which is beside `source`.
@@ -226,15 +272,6 @@ fn compile(mut build: Command, source: &Path) -> Result<PathBuf> {
         .current_dir(source)
         // Cargo would join the flags of both `.cargo/config.toml`, and rebuild all dependencies.
         .env("RUSTFLAGS", "--cfg tokio_unstable");
-    // The test runner sets these variables. ring's build script watches them, so Cargo would compile
-    // ring and all that depends on it again.
-    for (name, _) in env::vars_os() {
-        let prefixes = ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"];
-        let text = name.to_string_lossy();
-        if prefixes.iter().any(|prefix| text.starts_with(prefix)) {
-            build.env_remove(&name);
-        }
-    }
     let built = build.status().context("run cargo")?;
     ensure!(built.success(), "the released version does not compile");
     Ok(source.with_file_name("target"))

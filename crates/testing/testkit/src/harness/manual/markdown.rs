@@ -58,7 +58,7 @@ impl Example {
 }
 
 /// Returns the tag and the text of each fenced block of code.
-fn code_blocks(page: &str) -> Vec<(String, String)> {
+pub fn code_blocks(page: &str) -> Vec<(String, String)> {
     let mut blocks = Vec::new();
     let mut open = None;
     for event in Parser::new(page) {

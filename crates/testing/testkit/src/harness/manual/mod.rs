@@ -7,12 +7,14 @@
 mod markdown;
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use tempfile::TempDir;
+use tempfile::{NamedTempFile, TempDir};
 
 use self::markdown::{Example, Language, examples, output_matches};
 use super::dev::{Dev, dev};
@@ -20,15 +22,18 @@ use super::steps::python_with_client;
 use super::{Output, Process, binary, free_ports};
 use crate::{python_with, require_command};
 
-pub use self::markdown::make_dev_flags;
+pub use self::markdown::{code_blocks, make_dev_flags};
 
 const DEFAULT_NODES: [&str; 3] = ["127.0.0.1:7101", "127.0.0.1:7102", "127.0.0.1:7103"];
+const DEFAULT_HTTP: [&str; 3] = ["127.0.0.1:8101", "127.0.0.1:8102", "127.0.0.1:8103"];
 
 /// A reader's clone, in which `billingctl dev` runs.
 pub struct Reader {
     pub dev: Dev,
     /// The address that stands for each default address.
     addresses: BTreeMap<&'static str, String>,
+    /// The examples get these variables.
+    variables: BTreeMap<&'static str, OsString>,
     folder: TempDir,
 }
 
@@ -43,21 +48,63 @@ impl Reader {
         let dev = Dev::start(folder.path(), dev(&billingctl, dev_flags)).await?;
 
         // The pages name three nodes. If fewer run, the other addresses refuse connections.
-        let unused = free_ports(DEFAULT_NODES.len())?
-            .into_iter()
-            .map(|port| format!("127.0.0.1:{port}"));
-        let nodes = dev.endpoints().into_iter().chain(unused);
-        let mut addresses: BTreeMap<_, _> = DEFAULT_NODES.into_iter().zip(nodes).collect();
+        let mut addresses = BTreeMap::new();
+        for (defaults, kind) in [(DEFAULT_NODES, "clients"), (DEFAULT_HTTP, "web_ui")] {
+            let unused = free_ports(defaults.len())?;
+            for (node, default) in defaults.into_iter().enumerate() {
+                let address = dev.address(&format!("nodes/{node}/{kind}"));
+                let address = address.unwrap_or_else(|_| format!("127.0.0.1:{}", unused[node]));
+                addresses.insert(default, address);
+            }
+        }
         if !dev_flags.contains("--nodes-only") {
             addresses.insert("127.0.0.1:7300", dev.address("api")?);
             addresses.insert("127.0.0.1:7301", dev.address("sandbox")?);
         }
-        addresses.insert("127.0.0.1:8101", dev.address("nodes/0/web_ui")?);
+        let variables = BTreeMap::from([
+            ("no_proxy", "127.0.0.1".into()),
+            ("BILLINGCTL_ENDPOINTS", dev.endpoints().join(",").into()),
+        ]);
         Ok(Reader {
             dev,
             addresses,
+            variables,
             folder,
         })
+    }
+
+    /// The examples' working directory.
+    pub fn folder(&self) -> &Path {
+        self.folder.path()
+    }
+
+    /// Sets a variable for all later examples.
+    pub fn set(&mut self, name: &'static str, value: impl Into<OsString>) {
+        self.variables.insert(name, value.into());
+    }
+
+    /// Saves a block of a page as an executable file.
+    pub fn write(&self, name: &str, code: &str) -> Result<()> {
+        let path = self.folder().join(name);
+        fs::write(&path, self.with_real_addresses(code))?;
+        Ok(fs::set_permissions(
+            path,
+            fs::Permissions::from_mode(0o700),
+        )?)
+    }
+
+    /// Starts a shell script, which ends at its first error.
+    pub fn spawn(&self, script: &str) -> Result<Process> {
+        let mut shell = Command::new("sh");
+        shell.args(["-ec", &self.with_real_addresses(script)]);
+        self.start_process(script, shell)
+    }
+
+    fn start_process(&self, name: &str, mut command: Command) -> Result<Process> {
+        command.current_dir(&self.folder).envs(&self.variables);
+        // A file of its own, because an earlier process may still print.
+        let log = NamedTempFile::new_in(&self.folder)?;
+        Process::start(name, command, &Output::File(log.into_temp_path().keep()?))
     }
 
     /// Runs the examples of a page in a new terminal.
@@ -94,12 +141,7 @@ impl Reader {
             Language::Shell => command.arg(format!("{exports}{code}")),
             Language::Python | Language::JavaScript => command.arg(code),
         };
-        command
-            .current_dir(&self.folder)
-            .env("no_proxy", "127.0.0.1")
-            .env("BILLINGCTL_ENDPOINTS", self.dev.endpoints().join(","));
-        let output = Output::File(self.folder.path().join("examples.log"));
-        let mut process = Process::start(&example.code, command, &output)?;
+        let mut process = self.start_process(&example.code, command)?;
         let exit_code = i32::from(example.shown.starts_with("refused:"));
         process.expect_exit(exit_code, &[]).await?;
         Ok(process.printed())
