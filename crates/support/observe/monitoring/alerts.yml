@@ -22,7 +22,7 @@ groups:
       - record: ledger_reason:billingd_invoices_held_back:max
         expr: ledger_reason:billingd_invoices_needing_person:max{reason="charges_paused"}
 
-      # A cluster before 0.6 lacks the second counter, so each of its unexpected payments counts.
+      # The second counter keeps the alert silent while no invoice has become overpaid.
       - alert: BillingdUnexpectedPayment
         expr: |
           max by (ledger) (billingd_charge_alarms_total)
