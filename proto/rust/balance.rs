@@ -5,8 +5,8 @@ use billing_types::limits::ENTRIES_MAX;
 use billing_types::{
     AccountId, AmountMinor, BeginPayment, ClaimWork, Command, Currency, EntryKind, EntryView,
     FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, InvoiceView, LostDispute,
-    ObjectToClose, OutOfBounds, ProviderAccount, ProviderId, RecordEntry, Reference, Rejection,
-    ReportReading, ReportReadingWithLines, ReportRise, ReportRow, ReportVoidRow, SourceId,
+    ObjectToClose, OutOfBounds, ProviderAccount, ProviderId, RecordEntry, Reference, ReportReading,
+    ReportReadingWithLines, ReportRise, ReportRow, ReportVoidRow, SourceId,
 };
 
 use crate::convert::{
@@ -322,20 +322,6 @@ impl TryFrom<v1::BeginPaymentRequest> for BeginPayment {
             amount: amount_from_wire(request.amount_minor)?,
         })
     }
-}
-
-/// Refuses a payment of another amount than `invoiced`. A ledger without balances gets the payment
-/// as a BeginCharge, and cannot check that itself.
-pub fn check_whole_amount(payment: &BeginPayment, invoiced: u64) -> Result<(), Rejection> {
-    if payment.amount.get() == invoiced {
-        return Ok(());
-    }
-    Err(Rejection::WrongTerms {
-        invoice: payment.begin.invoice.clone(),
-        field: "amount_minor".into(),
-        recorded: invoiced.to_string().into(),
-        presented: payment.amount.to_string().into(),
-    })
 }
 
 /// Reads the ids of a GetBalances. Fails for an invalid id, and unless there are 1 to

@@ -1,5 +1,4 @@
-//! Writes the `note` of an invoice: what an operator should know, in words. Clients of earlier
-//! releases see no balance, so the note is all that they can show of it.
+//! Writes the `note` of an invoice: what an operator should know, in words.
 
 use billing_types::{
     Doubt, EntryKind, EntryView, InvoiceStatus, InvoiceView, Money, NextStepKind, OwnChargeView,
@@ -8,8 +7,7 @@ use billing_types::{
 
 use crate::v1::EntryDoubt;
 
-/// Returns the invoice's note: its facts, separated by `; `. Clients before 0.6 read the code of a
-/// decline from the last one, and the reason of a review from the first, so the texts never change.
+/// Returns the invoice's note: its facts, separated by `; `.
 pub(crate) fn note(view: &InvoiceView) -> String {
     let mut notes = Vec::new();
     // Such a payment may have exactly the sum that the row showed.

@@ -393,6 +393,10 @@ impl From<v1::ItemError> for Failure {
             None if matches!(code, Code::Unavailable | Code::ResourceExhausted) => {
                 Failure::NotApplied(with_details(code, item.message, NOT_APPLIED, None))
             }
+            // The node does not know this kind of request.
+            None if code == Code::Unimplemented => {
+                Failure::NotApplied(Status::new(code, item.message))
+            }
             None => Failure::Unknown(Status::new(code, item.message)),
         }
     }

@@ -162,3 +162,22 @@ fn a_backup_that_a_restore_would_refuse_fails_verify_and_replaces_no_other() {
     assert!(good.exists());
     assert_eq!(fs::read_dir(folder.path()).expect("the folder").count(), 2);
 }
+
+#[test]
+fn a_cluster_below_the_needed_release_sends_its_backup() {
+    for old_nodes in [true, false] {
+        let script = Script {
+            old_nodes,
+            upgrade_waits: !old_nodes,
+            ..Script::three_nodes()
+        };
+        let folder = tempfile::tempdir().expect("a folder");
+        for words in [
+            "cluster backup --out DIR/ledger.backup",
+            "cluster verify DIR/ledger.backup",
+            "cluster backup --dir DIR/daily",
+        ] {
+            check(&script, folder.path(), words, 0, "");
+        }
+    }
+}

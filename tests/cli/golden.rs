@@ -142,8 +142,9 @@ transcript_tests! {
     amounts_names_and_dates_are_written_for_people: "names",
     a_word_from_another_program_leads_to_the_right_command: "suggestions",
     tables_fit_a_narrow_terminal: "narrow",
-    a_node_without_balances_is_still_understood: "older-node" { older: true },
-    undos_and_answers_match_their_transcript: "journal" { journals: true },
+    old_nodes_show_their_status_and_change_their_members: "old-nodes" { old_nodes: true },
+    a_cluster_that_waits_for_a_member_names_it: "upgrade-waits" { upgrade_waits: true },
+    undos_and_answers_match_their_transcript: "journal",
     invoices_that_need_a_person_match_their_transcript: "needs" { needs: true },
     a_forged_audit_record_is_found: "audit-forged" { forged_record: Some(4) },
     doctor_reports_every_problem_of_the_transcript: "doctor-ill" {

@@ -59,25 +59,16 @@ impl Service<http::Request<Body>> for Channel {
         if let Some(Ok(parent)) = (self.trace_parent)().map(http::HeaderValue::try_from) {
             request.headers_mut().insert("traceparent", parent);
         }
-        let is_charge_stream = request.uri().path().ends_with("/ChargeStream");
         let sent = self.connection.call(request);
         Box::pin(async move {
             let response = sent.await.map_err(transport_failed)?;
             if let Some(expected) = expected {
                 expected.check_response(response.headers())?;
             }
-            // An older node refuses that stream like a node of another cluster. The plain call that
-            // follows tells them apart.
-            if !(is_charge_stream && is_unimplemented(response.headers())) {
-                folder.check_response(target, response.headers())?;
-            }
+            folder.check_response(target, response.headers())?;
             Ok(response)
         })
     }
-}
-
-fn is_unimplemented(headers: &http::HeaderMap) -> bool {
-    Status::from_header_map(headers).is_some_and(|status| status.code() == Code::Unimplemented)
 }
 
 fn transport_failed(error: transport::Error) -> Status {

@@ -1,17 +1,14 @@
-//! Reads and changes the balance of an invoice. If a node runs a release (a cluster version)
-//! without balances, the client uses the calls of that release where they mean the same.
+//! Reads and changes the balance of an invoice.
 
 use std::collections::BTreeMap;
 
 use billing_proto::{Failure, balance, request::ITEMS_MAX, v1};
-use billing_types::{BeginPayment, Command, FencingToken, InvoiceId, RecordEntry, Rejection};
-use billing_types::{OutOfBounds, release::BALANCES};
-use futures::{Stream, future::try_join_all};
+use billing_types::{FencingToken, InvoiceId, OutOfBounds, Rejection};
+use futures::Stream;
 use prost::Message;
-use tonic::{Code, Status};
 
 use crate::{
-    calls::{Repeat, Reply},
+    calls::Repeat,
     charges::Begun,
     client::Client,
     invoices::add_response,
@@ -37,94 +34,19 @@ crate::unary::unary! {
 /// A request with table rows or debts ends once it has this size. A node reads at most 512 KiB.
 const PART_BYTES_MAX: usize = 256 << 10;
 
-/// Turns the failure `UNIMPLEMENTED` into `None`: the node runs a release without this method, and
-/// did nothing.
-pub(crate) fn if_known<T>(result: Result<T, Failure>) -> Result<Option<T>, Failure> {
-    match result {
-        Err(Failure::NotApplied(status)) if status.code() == Code::Unimplemented => Ok(None),
-        result => result.map(Some),
-    }
-}
-
-pub(crate) fn needs_upgrade(method: &str) -> Failure {
-    Failure::NotApplied(Status::unimplemented(format!(
-        "{method} works once the upgrade of the cluster is finished: a node runs an older release"
-    )))
-}
-
 /// Turns a value that is out of bounds into [`Failure::Rejected`].
 pub(crate) fn out_of_bounds(out: OutOfBounds) -> Failure {
     Failure::Rejected(out.into())
 }
 
-fn without_balance(invoice: v1::GetInvoiceResponse) -> v1::InvoiceBalance {
-    let mut shown = v1::InvoiceBalance::default();
-    let attempt = invoice.open_attempt.as_ref();
-    shown.provider_object =
-        attempt.map_or_else(String::new, |attempt| attempt.provider_object.clone());
-    shown.invoice = Some(invoice);
-    derive_owner(&mut shown);
-    shown
-}
-
-/// Fills in the owner (who may change the debt) and the revision of a submitted invoice that lacks
-/// them. A node older than 0.4 sends neither. The revision becomes 1. The owner is the table if the
-/// invoice has a source, the application if it has an order, and otherwise the operator.
-pub(crate) fn derive_owner(shown: &mut v1::InvoiceBalance) {
-    let bill = shown
-        .invoice
-        .as_ref()
-        .and_then(|state| state.invoice.as_ref());
-    if shown.revision > 0 || bill.is_none_or(|invoice| invoice.customer_id.is_empty()) {
-        return;
-    }
-    shown.revision = 1;
-    shown.set_owner(match (shown.source.as_str(), &shown.order) {
-        ("", None) => v1::Owner::Operator,
-        ("", Some(_)) => v1::Owner::Api,
-        _ => v1::Owner::Source,
-    });
-}
-
 impl Client {
-    /// As [`Client::call`], for a method that has no form in an older release. If the node does not
-    /// know the method, the failure says that the cluster needs an upgrade.
-    pub(crate) async fn call_upgraded<R: Unary>(
-        &self,
-        repeat: Repeat,
-        request: R,
-    ) -> Result<Reply<R::Response>, Failure> {
-        let reply = self.call(repeat, self.time_limits(), request).await;
-        if_known(reply)?.ok_or_else(|| needs_upgrade(R::METHOD))
-    }
-
     /// Records a payment, transfer, credit note, refund or dispute, and returns the invoice's new
     /// status. Safe to repeat with the same `entry_id`.
-    ///
-    /// Until the cluster is upgraded, only two entries can be recorded: a payment with its
-    /// idempotency key, and a transfer without an amount.
     pub async fn record_entry(
         &self,
         entry: v1::RecordEntryRequest,
     ) -> Result<v1::InvoiceStatus, Failure> {
-        if let Some(response) = if_known(self.change(entry.clone()).await)? {
-            return Ok(response.status());
-        }
-        let entry = Box::new(RecordEntry::try_from(&entry).map_err(out_of_bounds)?);
-        match Command::RecordEntry(entry).in_release(BALANCES - 1) {
-            Some(Command::SettleCharge(settle)) => {
-                let id = settle.invoice.as_str();
-                let key = settle.key.to_string();
-                self.settle_charge(id, settle.token, &key, &settle.outcome)
-                    .await
-            }
-            Some(Command::MarkInvoicePaid(mark_paid)) => {
-                let id = mark_paid.invoice.as_str();
-                let reference = mark_paid.reference.as_str();
-                self.mark_invoice_paid(id, reference).await
-            }
-            _ => Err(needs_upgrade("RecordEntry")),
-        }
+        Ok(self.change(entry).await?.status())
     }
 
     /// Submits invoices from any number of rows of the table `source`, or records what their rows
@@ -170,7 +92,7 @@ impl Client {
             if count == 0 {
                 return Ok(sum);
             }
-            let reply = self.call_upgraded(Repeat::Freely, request_of(part));
+            let reply = self.call(Repeat::Freely, self.time_limits(), request_of(part));
             let mut response = reply.await?.value;
             for refused in &mut response.refused {
                 refused.position += position;
@@ -193,35 +115,27 @@ impl Client {
             begin: Some(v1::BeginChargeRequest {
                 invoice_id: invoice_id.to_owned(),
                 token: token.0,
-                terms: terms.clone(),
+                terms,
             }),
             // The cluster refuses an amount of this size.
             amount_minor: i64::try_from(amount_minor).unwrap_or(i64::MAX),
         };
         // Never repeated here: the repeat of an applied request would take over its own attempt.
-        let reply = self.call(Repeat::Never, self.time_limits(), request.clone());
-        if let Some(reply) = if_known(reply.await)? {
-            return Ok(Begun {
-                attempt: reply.value.attempt.ok_or_else(|| missing("attempt"))?,
-                sent_at: reply.sent_at,
-            });
-        }
-        // The amount of an invoice cannot change while the caller holds its lease.
-        let payment = BeginPayment::try_from(request).map_err(out_of_bounds)?;
-        let invoice = self.get_invoice(invoice_id, false).await?.invoice;
-        // An id that was never submitted has no amount, and BeginCharge refuses it.
-        if let Some(Ok(invoiced @ 1..)) = invoice.map(|invoice| u64::try_from(invoice.amount_minor))
-        {
-            balance::check_whole_amount(&payment, invoiced).map_err(Failure::Rejected)?;
-        }
-        self.begin_charge(invoice_id, token, terms).await
+        let reply = self.call(Repeat::Never, self.time_limits(), request);
+        let reply = reply.await?;
+        Ok(Begun {
+            attempt: reply.value.attempt.ok_or_else(|| missing("attempt"))?,
+            sent_at: reply.sent_at,
+        })
     }
 
     /// Submits the invoice if it is new, and asks for one attempt with this payment method. Returns
     /// whether an attempt follows because of this call. No attempt follows if the invoice is
     /// closed, is being charged, or still waits after a decline of this method. Safe to repeat.
     pub async fn request_charge(&self, request: v1::RequestChargeRequest) -> Result<bool, Failure> {
-        let reply = self.call_upgraded(Repeat::Freely, request).await?;
+        let reply = self
+            .call(Repeat::Freely, self.time_limits(), request)
+            .await?;
         Ok(reply.value.requested)
     }
 
@@ -236,11 +150,11 @@ impl Client {
             invoice_id: invoice_id.to_owned(),
             terms: Some(terms),
         };
-        self.call_upgraded(Repeat::Freely, request).await.map(drop)
+        let reply = self.call(Repeat::Freely, self.time_limits(), request);
+        reply.await.map(drop)
     }
 
-    /// As [`Client::get_invoice`], with the balance. `balance` is None if the node has a release
-    /// without balances.
+    /// As [`Client::get_invoice`], with the balance.
     pub async fn get_balance(
         &self,
         invoice_id: &str,
@@ -266,15 +180,7 @@ impl Client {
                 invoice_ids: ids.iter().map(|id| (*id).to_owned()).collect(),
                 stale_ok,
             };
-            let Some(mut response) = if_known(self.read(request).await)? else {
-                let mut reads = Vec::with_capacity(ids.len());
-                for id in ids {
-                    reads.push(self.get_without_balance(id, stale_ok));
-                }
-                all.extend(try_join_all(reads).await?);
-                continue;
-            };
-            response.invoices.iter_mut().for_each(derive_owner);
+            let response = self.read(request).await?;
             let mut found = BTreeMap::new();
             for shown in &response.invoices {
                 let invoice = shown
@@ -289,52 +195,13 @@ impl Client {
         Ok(all)
     }
 
-    async fn get_without_balance(
-        &self,
-        invoice_id: &str,
-        stale_ok: bool,
-    ) -> Result<Option<v1::InvoiceBalance>, Failure> {
-        match self.get_invoice(invoice_id, stale_ok).await {
-            Err(Failure::Rejected(Rejection::NotFound { .. })) => Ok(None),
-            read => read.map(without_balance).map(Some),
-        }
-    }
-
     /// One page of invoices with their balances, in order of invoice id. Only an empty
     /// `next_page_token` ends the list.
     pub async fn list_balances(
         &self,
         request: v1::ListBalancesRequest,
     ) -> Result<v1::ListBalancesResponse, Failure> {
-        if let Some(mut page) = if_known(self.read(request.clone()).await)? {
-            page.invoices.iter_mut().for_each(derive_owner);
-            return Ok(page);
-        }
-        let list = request.list.unwrap_or_default();
-        let page = if request.reference.is_empty() {
-            self.read(list).await?
-        } else {
-            let find = v1::FindInvoicesRequest {
-                reference: request.reference,
-                provider: String::new(),
-                page_size: list.page_size,
-                page_token: list.page_token,
-                stale_ok: list.stale_ok,
-            };
-            let mut page = self.read(find).await?;
-            page.invoices.retain(|shown| {
-                let customer = shown.invoice.as_ref().map(|state| &state.customer_id);
-                [0, shown.status].contains(&list.status)
-                    && (list.customer_id.is_empty() || customer == Some(&list.customer_id))
-            });
-            page
-        };
-        let response = v1::ListBalancesResponse {
-            invoices: page.invoices.into_iter().map(without_balance).collect(),
-            next_page_token: page.next_page_token,
-            applied_index: page.applied_index,
-        };
-        Ok(response)
+        self.read(request).await
     }
 
     /// All invoices that match, with their balances. Each page shows the invoices at the time it is
@@ -348,8 +215,7 @@ impl Client {
 
     /// Lists the provider objects, such as PaymentIntents, that can still be paid although their
     /// invoice was closed or its amount has changed: those of one account, or all. Cancel each one
-    /// at the provider, and report the result with [`Client::settle_charge`]. A cluster that is not
-    /// upgraded yet has none.
+    /// at the provider, and report the result with [`Client::settle_charge`].
     pub fn objects_to_close(
         &self,
         account: Option<&v1::ProviderAccount>,
@@ -361,22 +227,9 @@ impl Client {
         self.pages(request)
     }
 
-    /// The ledger's name, release and mode. `live` and `has_test_attempts` are false if the node
-    /// has a release without balances.
+    /// The ledger's name, release and mode.
     pub async fn ledger(&self, stale_ok: bool) -> Result<v1::GetLedgerResponse, Failure> {
-        let request = v1::GetLedgerRequest { stale_ok };
-        if let Some(ledger) = if_known(self.read(request).await)? {
-            return Ok(ledger);
-        }
-        let status = self.status().await?;
-        let ledger = v1::GetLedgerResponse {
-            ledger_id: status.ledger_id,
-            // The first release names none. The status may come from a node that is upgraded by now.
-            release: status.release_in_use.clamp(1, BALANCES - 1),
-            charges_allowed: status.charges_allowed,
-            ..Default::default()
-        };
-        Ok(ledger)
+        self.read(v1::GetLedgerRequest { stale_ok }).await
     }
 }
 
@@ -406,7 +259,7 @@ impl Paged for v1::ListObjectsToCloseRequest {
     }
 
     async fn read(self, client: &Client) -> Result<Self::Response, Failure> {
-        Ok(if_known(client.read(self).await)?.unwrap_or_default())
+        client.read(self).await
     }
 
     fn split(page: Self::Response) -> (Vec<Self::Item>, String) {

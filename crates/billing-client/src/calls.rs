@@ -189,8 +189,7 @@ impl Client {
         Ok(reply.await.map_err(Failure::of_read)?.value)
     }
 
-    /// As [`Client::read`], over the node's Pipeline (a stream that many requests share) if it has
-    /// one.
+    /// As [`Client::read`], over the node's Pipeline (a stream that many requests share).
     pub(crate) async fn read_pipelined<R: Pipelined>(
         &self,
         request: R,
@@ -252,9 +251,9 @@ impl Client {
         self.attempts(method, repeat, limits, attempt).await
     }
 
-    /// As [`Client::call`], over a shared stream if the node has it. A `Repeat::Freely` request that
-    /// does not wait for a lease also moves to a new leader as soon as one is known, without
-    /// waiting for the old leader's time-out.
+    /// As [`Client::call`], over a shared stream. A `Repeat::Freely` request that does not wait for
+    /// a lease also moves to a new leader as soon as one is known, without waiting for the old
+    /// leader's time-out.
     pub(crate) async fn call_pipelined<R: Pipelined>(
         &self,
         repeat: Repeat,
@@ -320,7 +319,7 @@ impl Client {
         }
     }
 
-    /// Falls back to a call of its own if this node or this client uses no such stream.
+    /// Makes a call of its own instead if the client shares no streams, or the request is traced.
     async fn attempt_pipelined<R: Pipelined>(
         &self,
         node: &Node,
@@ -328,39 +327,32 @@ impl Client {
         request: &R,
     ) -> Attempt<R::Response> {
         let nodes = &self.inner.nodes;
+        if !nodes.shares_streams() {
+            let sent = request.clone().call(node.channel.clone());
+            // In a box: it takes several KB, and requests over a stream need none of it.
+            return Box::pin(self.attempt_unary(R::METHOD, node, timeout, sent)).await;
+        }
         let clock = &*self.inner.env.clock;
-        let begun_at = clock.monotonic();
-        if nodes.shares_streams()
-            && let Some(pipe) = R::slot(node).get(&node.channel)
-        {
-            let delivery = request.delivery();
-            let message = request.clone().wrap();
-            match pipe.call(clock, message, delivery, timeout).await {
-                PipeResult::Response {
-                    response,
-                    leader_address,
-                } => {
-                    return Attempt {
-                        result: R::unwrap(response),
-                        found_leader: nodes.learn_leader_address(&leader_address),
-                    };
-                }
-                PipeResult::Failed(failure) => return Attempt::failed(failure),
-                PipeResult::TimedOut { was_sent } => {
-                    let late = no_response(R::METHOD, node, timeout);
-                    return Attempt::failed(if was_sent {
-                        Failure::Unknown(Status::deadline_exceeded(late))
-                    } else {
-                        Failure::NotApplied(not_applied(format!("{late}; it was never sent")))
-                    });
-                }
-                PipeResult::Unsupported => R::slot(node).set_unsupported(),
+        let pipe = R::slot(node).get(&node.channel);
+        let message = request.clone().wrap();
+        match pipe.call(clock, message, request.delivery(), timeout).await {
+            PipeResult::Response {
+                response,
+                leader_address,
+            } => Attempt {
+                result: R::unwrap(response),
+                found_leader: nodes.learn_leader_address(&leader_address),
+            },
+            PipeResult::Failed(failure) => Attempt::failed(failure),
+            PipeResult::TimedOut { was_sent } => {
+                let late = no_response(R::METHOD, node, timeout);
+                Attempt::failed(if was_sent {
+                    Failure::Unknown(Status::deadline_exceeded(late))
+                } else {
+                    Failure::NotApplied(not_applied(format!("{late}; it was never sent")))
+                })
             }
         }
-        let left = time_left(clock, begun_at, timeout);
-        let sent = request.clone().call(node.channel.clone());
-        // In a box: it takes several KB, and requests over a stream need none of it.
-        Box::pin(self.attempt_unary(R::METHOD, node, left, sent)).await
     }
 
     /// The error of an attempt without a connection. One node with a bad certificate is like one
@@ -419,6 +411,14 @@ impl Client {
                 if let Err(status) = search.await {
                     return Err(give_up(Failure::NotApplied(status), doubt, no_majority));
                 }
+            }
+            if self.inner.release.is_needed(method) {
+                let limits = TimeLimits {
+                    call: time_left(clock, begun_at, limits.call),
+                    ..self.time_limits()
+                };
+                let asked = self.ask_for_release(limits).await;
+                asked.map_err(Failure::of_read)?;
             }
             let left = time_left(clock, begun_at, limits.call);
             let timeout = if repeat == Repeat::Never || limits.is_own_charge {

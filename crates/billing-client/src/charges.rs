@@ -2,10 +2,7 @@
 //! [`crate::LeaseGuard::begin_charge`], which builds on them.
 
 use billing_env::BootTime;
-use billing_proto::{
-    Failure,
-    v1::{self, resolve_charge_request::Charged},
-};
+use billing_proto::{Failure, v1};
 use billing_types::{AttemptOutcome, FencingToken};
 
 use crate::{calls::Repeat, client::Client, unary::missing};
@@ -15,8 +12,6 @@ crate::unary::unary! {
         BeginCharge(BeginChargeRequest) -> BeginChargeResponse,
         AttachProviderObject(AttachProviderObjectRequest) -> AttachProviderObjectResponse,
         SettleCharge(SettleChargeRequest) -> SettleChargeResponse,
-        ResolveCharge(ResolveChargeRequest) -> ResolveChargeResponse,
-        StrikePayment(StrikePaymentRequest) -> StrikePaymentResponse,
         ForgetProviderObject(ForgetProviderObjectRequest) -> ForgetProviderObjectResponse,
     }
 }
@@ -98,43 +93,6 @@ impl Client {
             .call_pipelined(Repeat::DoubtingRefusals, self.time_limits(), request)
             .await?;
         Ok(reply.value.status())
-    }
-
-    /// Records what an operator found out about an attempt with an unknown outcome. `charged` names
-    /// the payment, its amount and its currency (0 and empty: as invoiced); `None`: the customer
-    /// was not charged. `evidence` says where the operator saw it. After `Unknown`, read the
-    /// invoice.
-    pub async fn resolve_charge(
-        &self,
-        invoice_id: &str,
-        idempotency_key: &str,
-        charged: Option<Charged>,
-        evidence: &str,
-    ) -> Result<v1::InvoiceStatus, Failure> {
-        use v1::resolve_charge_request::{NotCharged, Word};
-        let request = v1::ResolveChargeRequest {
-            invoice_id: invoice_id.to_owned(),
-            idempotency_key: idempotency_key.to_owned(),
-            word: Some(charged.map_or(Word::NotCharged(NotCharged {}), Word::Charged)),
-            evidence: evidence.to_owned(),
-        };
-        Ok(self.change(request).await?.status())
-    }
-
-    /// Removes a recorded payment that was refunded or entered by mistake. The remaining payments
-    /// decide the invoice's status. Safe to repeat.
-    pub async fn strike_payment(
-        &self,
-        invoice_id: &str,
-        reference: &str,
-        evidence: &str,
-    ) -> Result<v1::InvoiceStatus, Failure> {
-        let request = v1::StrikePaymentRequest {
-            invoice_id: invoice_id.to_owned(),
-            reference: reference.to_owned(),
-            evidence: evidence.to_owned(),
-        };
-        Ok(self.change(request).await?.status())
     }
 
     /// Removes the recorded single-use object, because the provider no longer knows it. The next

@@ -13,6 +13,7 @@ use crate::{
     deadline::SafetyMargin,
     lanes::Lanes,
     nodes::{ConnectionOptions, Nodes},
+    release::ReleaseCheck,
     same_ledger::LedgerName,
 };
 
@@ -53,6 +54,7 @@ pub(crate) struct Inner {
     pub asking_who_leads: tokio::sync::Mutex<()>,
     /// Lets only one call at a time ask the endpoints for their ledger: see `find_ledger.rs`.
     pub finding_ledger: tokio::sync::Mutex<()>,
+    pub release: ReleaseCheck,
     pub lanes: Lanes,
     pub copies: Copies,
     /// For the own charges that name none. May be empty.
@@ -143,7 +145,7 @@ impl ClientBuilder {
 
     /// Calls only nodes of the ledger with this name, which `billingctl cluster status` shows. Set it
     /// in production: another ledger, such as that of a test system or of a cluster that was made
-    /// anew, would permit each charge again. All nodes must run version 0.7 or later.
+    /// anew, would permit each charge again.
     ///
     /// Default: the first call for an own charge asks all endpoints. Own charges then stay with the
     /// ledger that most of them have, or to which none objects, and with its restores.
@@ -309,6 +311,7 @@ impl ClientBuilder {
             background: Background::default(),
             asking_who_leads: tokio::sync::Mutex::default(),
             finding_ledger: tokio::sync::Mutex::default(),
+            release: ReleaseCheck::default(),
             lanes: Lanes::default(),
             copies: Copies::default(),
             provider: self.provider,

@@ -49,7 +49,9 @@ impl Client {
     /// Returns the cluster's status as one node sees it. The client asks the leader if it knows
     /// one, and otherwise an endpoint.
     pub async fn status(&self) -> Result<v1::GetStatusResponse, Failure> {
-        self.read(v1::GetStatusRequest {}).await
+        let status = self.read(v1::GetStatusRequest {}).await?;
+        self.inner.release.note(&status);
+        Ok(status)
     }
 
     /// This client's name and roles, as one node sees them.
@@ -110,8 +112,7 @@ impl Client {
         let mut channel = self.inner.nodes.at(address);
         let sent = async {
             match unary::call(channel.clone(), &request).await {
-                // The node is still joining, or is older than version 0.4. An operator must still
-                // see it.
+                // The node cannot tell, as while it joins. An operator must still see it.
                 Err(status)
                     if status.code() == Code::Unimplemented && channel.target == Target::Member =>
                 {

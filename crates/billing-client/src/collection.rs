@@ -1,14 +1,9 @@
 //! Reads how debts get paid or why they need a person, and reports why an invoice stays unpaid.
 
-use billing_proto::v1::report_unpaid_request::Step;
 use billing_proto::{Failure, v1};
-use billing_types::{OutOfBounds, SessionId};
+use billing_types::SessionId;
 
-use crate::{
-    balances::{if_known, out_of_bounds},
-    calls::Repeat,
-    client::Client,
-};
+use crate::client::Client;
 
 crate::unary::unary! {
     CollectionService {
@@ -24,74 +19,62 @@ crate::unary::unary! {
 }
 
 impl Client {
-    /// Counts the invoices that are not finished, by case and reason. Returns None until the cluster
-    /// is upgraded. With `stale_ok`, any node answers from its own state.
+    /// Counts the invoices that are not finished, by case and reason. With `stale_ok`, any node
+    /// answers from its own state.
     pub async fn collection_report(
         &self,
         stale_ok: bool,
-    ) -> Result<Option<v1::GetCollectionReportResponse>, Failure> {
+    ) -> Result<v1::GetCollectionReportResponse, Failure> {
         let request = v1::GetCollectionReportRequest { stale_ok };
-        let reply = self.call_upgraded(Repeat::Freely, request).await;
-        Ok(if_known(reply.map_err(Failure::of_read))?.map(|reply| reply.value))
+        self.read(request).await
     }
 
     /// One page of the invoices that need a person, or that await a new payment method. Only an empty
-    /// `next_page_token` ends the list. Fails until the cluster is upgraded.
+    /// `next_page_token` ends the list.
     pub async fn list_collection(
         &self,
         request: v1::ListCollectionRequest,
     ) -> Result<v1::ListBalancesResponse, Failure> {
-        let reply = self.call_upgraded(Repeat::Freely, request).await;
-        Ok(reply.map_err(Failure::of_read)?.value)
+        self.read(request).await
     }
 
     /// Asks whether [`Session::claim_work`](crate::Session::claim_work) with these arguments would
-    /// have any effect. Unlike a claim, this makes no node write to its disk. Returns None until
-    /// the cluster is upgraded.
+    /// have any effect. Unlike a claim, this makes no node write to its disk.
     pub async fn peek_work(
         &self,
         session: SessionId,
         account: &v1::ProviderAccount,
         source: Option<&str>,
-    ) -> Result<Option<v1::PeekWorkResponse>, Failure> {
+    ) -> Result<v1::PeekWorkResponse, Failure> {
         let request = v1::PeekWorkRequest {
             session_id: session.as_bytes().to_vec(),
             account: Some(account.clone()),
             source: source.unwrap_or_default().to_owned(),
         };
-        if_known(self.read(request).await)
+        self.read(request).await
     }
 
     /// Settles an attempt without a payment, or postpones an invoice, and returns its new status.
-    /// Until the cluster is upgraded, it keeps no cause.
     pub async fn report_unpaid(
         &self,
         request: v1::ReportUnpaidRequest,
     ) -> Result<v1::InvoiceStatus, Failure> {
-        if let Some(response) = if_known(self.change(request.clone()).await)? {
-            return Ok(response.status());
-        }
-        match request.step {
-            Some(Step::Postpone(postpone)) => Ok(self.change(postpone).await?.status()),
-            Some(Step::Settle(settle)) => Ok(self.change(settle).await?.status()),
-            _ => Err(out_of_bounds(OutOfBounds::new("step", "set"))),
-        }
+        Ok(self.change(request).await?.status())
     }
 
     /// Records that a job's call gets a payment with other metadata than its own, so that the
-    /// invoice needs a person. Safe to repeat. Fails until the cluster is upgraded.
+    /// invoice needs a person. Safe to repeat.
     pub async fn report_repeat(&self, request: v1::ReportRepeatRequest) -> Result<(), Failure> {
         self.change(request).await.map(drop)
     }
 
     /// Stores a difference that a reconciliation has found, so that a person is told. Safe to
-    /// repeat. Fails until the cluster is upgraded, and if the ledger has no room for a new one.
+    /// repeat. Fails if the ledger has no room for a new one.
     pub async fn report_finding(&self, request: v1::ReportFindingRequest) -> Result<(), Failure> {
         self.change(request).await.map(drop)
     }
 
     /// Ends a finding, unless it was reported again since the caller has read it. Safe to repeat.
-    /// Fails until the cluster is upgraded.
     pub async fn end_finding(&self, request: v1::EndFindingRequest) -> Result<(), Failure> {
         self.change(request).await.map(drop)
     }

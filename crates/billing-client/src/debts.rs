@@ -1,24 +1,16 @@
 //! Submits, corrects and cancels debts. A debt is an invoice's total, to *state* it is to upsert
-//! it, and its *owner* is who may change it: an operator, an application or a table. If a node runs
-//! a release (a cluster version) without owners, the client uses the calls of that release where
-//! they mean the same.
+//! it, and its *owner* is who may change it: an operator, an application or a table.
 
 use billing_proto::{Failure, v1};
-use billing_types::{OutOfBounds, Rejection};
+use billing_types::Rejection;
 
-use crate::{
-    balances::{if_known, out_of_bounds},
-    calls::Repeat,
-    client::Client,
-    unary::missing,
-};
+use crate::{client::Client, unary::missing};
 
 crate::unary::unary! {
     DebtService {
         StateDebts(StateDebtsRequest) -> SubmitInvoicesResponse,
         CancelDebt(CancelDebtRequest) -> CancelDebtResponse,
         HoldInvoice(HoldInvoiceRequest) -> HoldInvoiceResponse,
-        SplitPayment(SplitPaymentRequest) -> SplitPaymentResponse,
         RegisterSource(RegisterSourceRequest) -> RegisterSourceResponse,
         RetryWithDefaultMethod(RetryWithDefaultMethodRequest) -> RetryWithDefaultMethodResponse,
         PreviewChange(PreviewChangeRequest) -> PreviewChangeResponse,
@@ -42,45 +34,23 @@ impl Client {
         check_accepted(self.state_debts(request).await?)
     }
 
-    /// As [`Client::withdraw_invoice`], with a reason code beside the text. Until the cluster is
-    /// upgraded, the ledger keeps only the text, and refuses an unknown id.
+    /// As [`Client::cancel_invoice`], with a reason code, and also while a charge attempt is open:
+    /// a worker then cancels the payment at the provider first. Until it has, the status is
+    /// IN_DOUBT or CHARGING. The invoice ends CANCELLED, or in REVIEW if the money moved before.
+    /// After `Unknown`, read the invoice.
     pub async fn cancel_debt(
         &self,
         request: v1::CancelDebtRequest,
     ) -> Result<v1::InvoiceStatus, Failure> {
-        match if_known(self.change(request.clone()).await)? {
-            Some(response) => Ok(response.status()),
-            None => {
-                self.withdraw_invoice(&request.invoice_id, &request.reason)
-                    .await
-            }
-        }
+        Ok(self.change(request).await?.status())
     }
 
-    /// As [`Client::postpone_invoice`], with a reason code beside the text. Until the cluster is
-    /// upgraded, the ledger keeps only the text, and refuses an id without a debt.
+    /// As [`Client::postpone_invoice`], with a reason code beside the text.
     pub async fn hold_invoice(
         &self,
         request: v1::HoldInvoiceRequest,
     ) -> Result<v1::InvoiceStatus, Failure> {
-        if let Some(response) = if_known(self.change(request.clone()).await)? {
-            return Ok(response.status());
-        }
-        let postpone = request.postpone.ok_or(OutOfBounds::new("postpone", "set"));
-        Ok(self
-            .change(postpone.map_err(out_of_bounds)?)
-            .await?
-            .status())
-    }
-
-    /// Gives a part of a payment to another invoice, and returns the status of that invoice. Safe
-    /// to repeat.
-    pub async fn split_payment(
-        &self,
-        request: v1::SplitPaymentRequest,
-    ) -> Result<v1::InvoiceStatus, Failure> {
-        let reply = self.call_upgraded(Repeat::DoubtingRefusals, request);
-        Ok(reply.await?.value.status())
+        Ok(self.change(request).await?.status())
     }
 
     /// As [`Client::retry_invoice`], but workers charge the customer's default payment method
@@ -94,8 +64,7 @@ impl Client {
         let retry = request.retry.get_or_insert_default();
         retry.invoice_id = invoice_id.to_owned();
         retry.reason = reason.to_owned();
-        let reply = self.call_upgraded(Repeat::DoubtingRefusals, request);
-        Ok(reply.await?.value.status())
+        Ok(self.change(request).await?.status())
     }
 
     /// Returns invoices as they are, and as they would be after a change. Changes nothing, and is
@@ -104,15 +73,13 @@ impl Client {
         &self,
         request: v1::PreviewChangeRequest,
     ) -> Result<v1::PreviewChangeResponse, Failure> {
-        let reply = self.call_upgraded(Repeat::Freely, request).await;
-        Ok(reply.map_err(Failure::of_read)?.value)
+        self.read(request).await
     }
 
     /// Binds the name of a source to one table. Refused with [`Rejection::InvalidArgument`] if the
     /// name is already bound to another table. Safe to repeat.
     pub async fn register_source(&self, request: v1::RegisterSourceRequest) -> Result<(), Failure> {
-        let reply = self.call_upgraded(Repeat::DoubtingRefusals, request);
-        reply.await.map(drop)
+        self.change(request).await.map(drop)
     }
 }
 

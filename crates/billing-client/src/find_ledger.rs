@@ -57,7 +57,7 @@ impl Votes {
 /// What one endpoint says about its ledger.
 enum Vote {
     Named(String),
-    /// The node is down, older than 0.7, or not bootstrapped.
+    /// The node is down or not bootstrapped, or too old to name its ledger.
     Unnamed,
     /// The node has refused our credentials. It objects, because its cluster may be the right one.
     Denied(Status),

@@ -1,9 +1,8 @@
-//! Announces and lists workers, and reads the ages of leases. A node before version 0.6 refuses
-//! these calls with the code UNIMPLEMENTED.
+//! Announces and lists workers, and reads the ages of leases.
 
 use billing_proto::{Failure, v1};
 
-use crate::{balances::if_known, client::Client};
+use crate::client::Client;
 
 crate::unary::unary! {
     HolderService {
@@ -24,17 +23,14 @@ impl Client {
     }
 
     /// Lists the workers that have announced themselves to the node at `address` (`host:port`).
-    /// A node before version 0.6 knows none.
     pub async fn workers_of(&self, address: &str) -> Result<Vec<v1::AnnouncedWorker>, Failure> {
         let request = v1::ListWorkersRequest::default();
         let listed = self.call_node(address, self.inner.attempt, request).await;
-        Ok(if_known(listed.map_err(Failure::of_read))?
-            .unwrap_or_default()
-            .workers)
+        Ok(listed.map_err(Failure::of_read)?.workers)
     }
 
-    /// Returns the ages of the current leases on up to 1,000 invoices. A cluster before version 0.6
-    /// returns none. With `stale_ok`, any node answers from its own state.
+    /// Returns the ages of the current leases on up to 1,000 invoices. With `stale_ok`, any node
+    /// answers from its own state.
     pub async fn lease_ages(
         &self,
         invoice_ids: Vec<String>,
@@ -44,6 +40,6 @@ impl Client {
             invoice_ids,
             stale_ok,
         };
-        Ok(if_known(self.read(request).await)?.unwrap_or_default().ages)
+        Ok(self.read(request).await?.ages)
     }
 }

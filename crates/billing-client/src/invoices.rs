@@ -25,8 +25,6 @@ crate::unary::unary! {
         CancelInvoice(CancelInvoiceRequest) -> CancelInvoiceResponse,
         RequeueInvoice(RequeueInvoiceRequest) -> RequeueInvoiceResponse,
         RetryInvoice(RetryInvoiceRequest) -> RetryInvoiceResponse,
-        MarkInvoicePaid(MarkInvoicePaidRequest) -> MarkInvoicePaidResponse,
-        WithdrawInvoice(WithdrawInvoiceRequest) -> WithdrawInvoiceResponse,
         PostponeInvoice(PostponeInvoiceRequest) -> PostponeInvoiceResponse,
     }
 }
@@ -266,37 +264,6 @@ impl Client {
             invoice_id: invoice_id.to_owned(),
             reason: reason.to_owned(),
             only_waiting,
-        };
-        Ok(self.change(request).await?.status())
-    }
-
-    /// Records that the customer paid another way, such as by bank transfer: the invoice is PAID
-    /// and not charged. `reference` names the payment. Refused while a charge attempt is open. Safe
-    /// to repeat with the same reference.
-    pub async fn mark_invoice_paid(
-        &self,
-        invoice_id: &str,
-        reference: &str,
-    ) -> Result<v1::InvoiceStatus, Failure> {
-        let request = v1::MarkInvoicePaidRequest {
-            invoice_id: invoice_id.to_owned(),
-            reference: reference.to_owned(),
-        };
-        Ok(self.change(request).await?.status())
-    }
-
-    /// As [`Client::cancel_invoice`], also while a charge attempt is open: a worker then cancels
-    /// the payment at the provider first. Until it has, the status is IN_DOUBT or CHARGING. The
-    /// invoice ends CANCELLED, or PAID if the money moved before. After `Unknown`, read the
-    /// invoice.
-    pub async fn withdraw_invoice(
-        &self,
-        invoice_id: &str,
-        reason: &str,
-    ) -> Result<v1::InvoiceStatus, Failure> {
-        let request = v1::WithdrawInvoiceRequest {
-            invoice_id: invoice_id.to_owned(),
-            reason: reason.to_owned(),
         };
         Ok(self.change(request).await?.status())
     }

@@ -71,6 +71,7 @@
 #![warn(missing_docs)]
 
 mod access;
+mod ask_release;
 mod attempt;
 mod audit;
 mod background;
@@ -103,6 +104,7 @@ mod own_charge;
 mod pages;
 mod pipe;
 mod pipelined;
+mod release;
 mod reports;
 mod rest;
 mod rows;
@@ -111,6 +113,8 @@ mod same_ledger;
 mod seqs;
 mod session;
 mod streams;
+#[cfg(feature = "superseded")]
+mod superseded;
 mod unary;
 mod wait;
 mod watch;
@@ -120,8 +124,6 @@ pub use attempt::ChargeAttempt;
 pub use backup::Backup;
 pub use billing_proto::{Failure, v1};
 pub use billing_tls::{Credentials, CredentialsError, Tls, Token};
-/// The name of [`AttemptOutcome`] before version 0.5.
-pub use billing_types::AttemptOutcome as Outcome;
 pub use billing_types::{AttemptOutcome, FencingToken, Rejection, SessionId, Terms};
 pub use charges::Begun;
 pub use client::{BuildError, Client, ClientBuilder};
@@ -133,6 +135,7 @@ pub use own_charge::{
     ChargeError, ChargeOutcome, ChargeResult, LookUp, LookUpOutcome, OwnCharge, OwnEntry,
     PaymentFailure, PaymentNews, PaymentStatus, Permission,
 };
+pub use release::RELEASE_MIN;
 pub use session::{Claimed, ClaimedInvoice, Session, SessionOptions, WorkerSession};
 pub use watch::{WatchOptions, Watched};
 

@@ -1,5 +1,4 @@
-//! Reads what one node knows of itself. A node before version 0.5 refuses these calls with the code
-//! UNIMPLEMENTED.
+//! Reads what one node knows of itself.
 
 use billing_proto::{Failure, v1};
 

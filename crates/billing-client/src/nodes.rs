@@ -432,7 +432,7 @@ mod tests {
         )
     }
 
-    fn pipeline(nodes: &Nodes) -> Option<Arc<Pipe<Pipeline>>> {
+    fn pipeline(nodes: &Nodes) -> Arc<Pipe<Pipeline>> {
         let node = nodes.next();
         node.pipeline.get(&node.channel)
     }
@@ -441,7 +441,7 @@ mod tests {
     async fn calls_share_a_pipeline_until_it_ends() {
         let nodes = nodes();
         let node = nodes.next();
-        let open = || pipeline(&nodes).expect("the node has not refused a Pipeline");
+        let open = || pipeline(&nodes);
         let first = open();
         assert!(Arc::ptr_eq(&first, &open()));
         // No server listens at this address, so the stream ends and the request fails.
@@ -465,22 +465,9 @@ mod tests {
             let mut builder = tokio::runtime::Builder::new_current_thread();
             let runtime = builder.enable_all().build().expect("a runtime");
             let _entered = runtime.enter();
-            pipeline(&nodes).expect("the node has not refused a Pipeline")
+            pipeline(&nodes)
         };
         assert!(!Arc::ptr_eq(&open_on_new_runtime(), &open_on_new_runtime()));
-    }
-
-    #[tokio::test]
-    async fn a_node_without_a_pipeline_is_tried_again_after_a_reconnect() {
-        let nodes = nodes();
-        let node = nodes.next();
-        node.pipeline.set_unsupported();
-        assert!(pipeline(&nodes).is_none());
-        nodes.failed(&node);
-        assert!(
-            pipeline(&nodes).is_some(),
-            "the node may have been upgraded"
-        );
     }
 
     #[test]

@@ -20,7 +20,7 @@ use billing_proto::{
 use futures::{Stream, stream};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
-use tonic::{Code, Status, metadata::MetadataMap};
+use tonic::{Status, metadata::MetadataMap};
 
 use crate::{
     access::{Channel, denies},
@@ -40,39 +40,22 @@ const REQUEST_BYTES_MAX: usize = 512 << 10;
 const TAG_BYTES_MAX: usize = 11;
 
 /// A connection's stream of one kind. It is opened on first use, and again after it has ended.
-pub(crate) struct PipeSlot<K: StreamKind>(Mutex<SlotState<K>>);
-
-enum SlotState<K: StreamKind> {
-    Unused,
-    Opened(Arc<Pipe<K>>),
-    /// A new connection asks again, since the node may have been upgraded.
-    Unsupported,
-}
+pub(crate) struct PipeSlot<K: StreamKind>(Mutex<Option<Arc<Pipe<K>>>>);
 
 impl<K: StreamKind> Default for PipeSlot<K> {
     fn default() -> Self {
-        Self(Mutex::new(SlotState::Unused))
+        Self(Mutex::new(None))
     }
 }
 
 impl<K: StreamKind> PipeSlot<K> {
-    /// Returns the open stream, or None if the node has no such stream.
-    pub fn get(&self, channel: &Channel) -> Option<Arc<Pipe<K>>> {
-        let mut state = self.0.lock();
-        match &*state {
-            SlotState::Opened(pipe) if !pipe.has_ended() => Some(pipe.clone()),
-            SlotState::Opened(_) | SlotState::Unused => {
-                let pipe = Arc::new(Pipe::open(channel.clone()));
-                *state = SlotState::Opened(pipe.clone());
-                Some(pipe)
-            }
-            SlotState::Unsupported => None,
+    /// Returns the open stream, or opens one.
+    pub fn get(&self, channel: &Channel) -> Arc<Pipe<K>> {
+        let mut slot = self.0.lock();
+        match &*slot {
+            Some(pipe) if !pipe.has_ended() => pipe.clone(),
+            Some(_) | None => slot.insert(Arc::new(Pipe::open(channel.clone()))).clone(),
         }
-    }
-
-    /// Records that the node has no such stream, or does not take some request over it.
-    pub fn set_unsupported(&self) {
-        *self.0.lock() = SlotState::Unsupported;
     }
 }
 
@@ -92,9 +75,6 @@ pub(crate) enum PipeResult<K: StreamKind> {
         /// The leader's address. Empty when the node leads itself or knows no leader.
         leader_address: String,
     },
-    /// The node's release has no such stream, or does not accept this kind of request on it. Nothing
-    /// was applied.
-    Unsupported,
     TimedOut {
         /// False: the connection never took the request, so it was not applied.
         was_sent: bool,
@@ -151,7 +131,6 @@ struct Caller<K: StreamKind> {
 /// Why the stream ended.
 #[derive(Clone)]
 enum StreamEnd {
-    Unsupported,
     /// The node did not accept the stream. What the status proves holds for all its requests.
     NotOpened(Status),
     Broken(Status),
@@ -337,7 +316,6 @@ impl<K: StreamKind> SharedPipe<K> {
         // No entry: the caller gave up before.
         if let Some(sent) = sent {
             let result = match result {
-                Some(result) if K::is_unimplemented(&result) => PipeResult::Unsupported,
                 Some(response) => PipeResult::Response {
                     response,
                     leader_address,
@@ -418,7 +396,6 @@ impl StreamEnd {
     /// The result of a request that the connection had taken.
     fn for_sent<K: StreamKind>(&self) -> PipeResult<K> {
         match self {
-            StreamEnd::Unsupported => PipeResult::Unsupported,
             StreamEnd::NotOpened(status) => PipeResult::Failed(Failure::from(status.clone())),
             StreamEnd::Broken(status) => PipeResult::Failed(Failure::Unknown(status.clone())),
         }
@@ -427,7 +404,6 @@ impl StreamEnd {
     /// The result of a request that the connection had not taken yet: it was not applied.
     fn for_unsent<K: StreamKind>(&self) -> PipeResult<K> {
         match self {
-            StreamEnd::Unsupported => PipeResult::Unsupported,
             // Keeps its source, by which calls.rs sees that no connection was made.
             StreamEnd::NotOpened(status) if billing_proto::status::never_connected(status) => {
                 PipeResult::Failed(Failure::NotApplied(status.clone()))
@@ -481,7 +457,6 @@ async fn run_stream<K: StreamKind>(running: RunningStream<K>, channel: Channel) 
                 }
             }
         }
-        Err(status) if status.code() == Code::Unimplemented => StreamEnd::Unsupported,
         Err(status) => StreamEnd::NotOpened(status),
     };
     shared.end(end);

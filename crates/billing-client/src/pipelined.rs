@@ -1,5 +1,5 @@
 //! The requests that share a stream to a node: how each is put into the stream's messages, and how
-//! it is sent to a node that has no such stream.
+//! it is sent as a call of its own.
 
 use billing_proto::{
     Failure,
@@ -131,8 +131,8 @@ charge_streamed! {
     FinishRequest, Finish;
 }
 
-/// One keep-alive. At a node without a Pipeline it has a short KeepAlive stream of its own, so that
-/// it can go to another node and be repeated like any other call.
+/// One keep-alive. Without a Pipeline it has a short KeepAlive stream of its own, so that it can go
+/// to another node and be repeated like any other call.
 impl Pipelined for v1::KeepAliveRequest {
     const METHOD: &'static str = "KeepAlive";
     type Response = v1::Session;

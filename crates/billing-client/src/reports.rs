@@ -1,12 +1,8 @@
-//! Reads sums and searches over all invoices. A node of a release without reports refuses these
-//! calls with the code UNIMPLEMENTED.
+//! Reads sums and searches over all invoices.
 
 use billing_proto::{Failure, v1};
 
-use crate::{
-    balances::{derive_owner, if_known},
-    client::Client,
-};
+use crate::client::Client;
 
 crate::unary::unary! {
     ReportService {
@@ -43,11 +39,7 @@ impl Client {
             stale_ok,
             ..Default::default()
         };
-        let mut report = self.read(request).await?;
-        for currency in &mut report.currencies {
-            currency.largest_declined.iter_mut().for_each(derive_owner);
-        }
-        Ok(report)
+        self.read(request).await
     }
 
     /// One page of the invoices behind a sum of [`Client::report`], in order of invoice id. Only an
@@ -56,18 +48,15 @@ impl Client {
         &self,
         request: v1::ListGroupRequest,
     ) -> Result<v1::ListBalancesResponse, Failure> {
-        let mut page = self.read(request).await?;
-        page.invoices.iter_mut().for_each(derive_owner);
-        Ok(page)
+        self.read(request).await
     }
 
     /// Finds invoices by the ids of their payments, or by the references of their own attempts.
-    /// None: the node is older than 0.8.
     pub async fn find_invoice_ids(
         &self,
         request: v1::FindInvoiceIdsRequest,
-    ) -> Result<Option<v1::FindInvoiceIdsResponse>, Failure> {
-        if_known(self.read(request).await)
+    ) -> Result<v1::FindInvoiceIdsResponse, Failure> {
+        self.read(request).await
     }
 
     /// Up to `max` customers whose id begins with `prefix`, in order. 0 stands for 100.

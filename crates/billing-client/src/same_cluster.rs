@@ -31,8 +31,7 @@ pub(crate) enum Target {
 }
 
 impl ClusterFolder {
-    /// Whether a response has named the cluster's folder. False before the first response, and with
-    /// nodes before version 0.4.
+    /// Whether a response has named the cluster's folder. False before the first response.
     pub fn is_known(&self) -> bool {
         self.0.lock().is_some()
     }

@@ -71,8 +71,7 @@ impl LedgerName {
         self.name.get_or_init(|| header(name));
     }
 
-    /// Ends the search: the client has only one endpoint, or its cluster has answered a call. A
-    /// cluster before 0.7 never names a ledger.
+    /// Ends the search: the client has only one endpoint, or its cluster has answered a call.
     pub fn end_search(&self) {
         self.is_search_over.store(true, Ordering::Relaxed);
     }
@@ -126,7 +125,7 @@ impl Expected {
         match code.map_or(Code::Ok, |code| Code::from_bytes(code.as_bytes())) {
             Code::Ok => Err(Status::unknown("the answer does not name its ledger")),
             Code::Unimplemented => Err(like_a_node_that_is_down(
-                "this node does not name its ledger: upgrade it to version 0.7".to_owned(),
+                "this node does not name its ledger: upgrade it to version 0.8 or later".to_owned(),
             )),
             _ => Ok(()),
         }

@@ -198,8 +198,7 @@ impl Session {
                     pending.done();
                     return guard.renewed_after_wait(options.ttl).await;
                 }
-                // The lease ended before its response arrived. Or the connection broke, and a node
-                // before version 0.4 withdrew the request.
+                // The lease ended before its response arrived.
                 Err(Failure::Rejected(Rejection::LeaseEnded { .. })) if reissues < REISSUES_MAX => {
                     pending.done();
                     reissues += 1;
@@ -279,7 +278,7 @@ impl Session {
     /// provider account than `account`. The `amount_minor` of each invoice is the amount that is
     /// due. Begin its charge with [`LeaseGuard::begin_payment`].
     ///
-    /// Fails until the `release` of [`Client::ledger`] is at least 3 and charges are allowed.
+    /// Fails until charges are allowed.
     pub async fn claim_work(
         &self,
         max: u32,
@@ -296,8 +295,6 @@ impl Session {
 
     /// Like [`Session::claim_work`], and also leases the rows with a total. Before each charge, the
     /// caller must check that the row asks for exactly the amount due.
-    ///
-    /// Fails until the `release` of [`Client::ledger`] is at least 6.
     pub async fn claim_rows(
         &self,
         max: u32,
@@ -340,7 +337,7 @@ impl Session {
                 None => client.call_pipelined(Repeat::Freely, limits, request).await,
                 Some(mut work) => {
                     work.claim = Some(request);
-                    client.call_upgraded(Repeat::Freely, work).await
+                    client.call(Repeat::Freely, limits, work).await
                 }
             };
             match reply {

@@ -8,7 +8,7 @@ use billing_proto::v1::{
 };
 use futures::Stream;
 use prost::Message;
-use tonic::{Code, Response, Status, Streaming};
+use tonic::{Response, Status, Streaming};
 
 use crate::access::Channel;
 
@@ -35,9 +35,6 @@ pub(crate) trait StreamKind: 'static {
     fn cancel(tag: u64) -> Option<Self::Request>;
 
     fn parse(message: Self::Incoming) -> Tagged<Self::Result>;
-
-    /// Whether the node does not know the request's kind.
-    fn is_unimplemented(result: &Self::Result) -> bool;
 }
 
 pub(crate) type Opening<T> = BoxFuture<'static, Result<Response<Streaming<T>>, Status>>;
@@ -86,10 +83,6 @@ impl StreamKind for Pipeline {
             leader_address: message.leader_address,
         }
     }
-
-    fn is_unimplemented(result: &Self::Result) -> bool {
-        matches!(result, Self::Result::Error(error) if error.code == i32::from(Code::Unimplemented))
-    }
 }
 
 /// Carries Begin and Finish.
@@ -130,9 +123,5 @@ impl StreamKind for ChargeStream {
             result: message.result,
             leader_address: message.leader_address,
         }
-    }
-
-    fn is_unimplemented(result: &Self::Result) -> bool {
-        matches!(result, Self::Result::Error(error) if error.code == i32::from(Code::Unimplemented))
     }
 }

@@ -5,8 +5,8 @@
 //! `int64` on the wire, so no cast loses anything.
 
 use billing_proto::convert::timestamp;
-use billing_proto::v1::{EntryKind, NextStepKind, VoidReason};
-use billing_types::{Day, InvoiceStatus, Owner, Reference};
+use billing_proto::v1::{EntryKind, VoidReason};
+use billing_types::{Day, InvoiceStatus, Owner};
 use jiff::tz::TimeZone;
 use prost_types::Timestamp;
 
@@ -61,7 +61,7 @@ impl InvoiceFacts {
     /// Whether the open attempt is a debit that the bank has not decided. The provider shows such a
     /// payment for days before it fails, so only the provider can say that it has succeeded.
     pub fn is_debit_running(&self) -> bool {
-        // A cluster before release 4 shows a debit only by the status.
+        // An attempt that a release before 4 has stored shows a debit only by the status.
         let is_waiting = self.status == Some(InvoiceStatus::Waiting) && !self.has_payment_form();
         self.open_attempt.is_some()
             && (is_waiting || self.debit_running || self.message().attempt_was_pending)
@@ -98,14 +98,9 @@ impl InvoiceFacts {
             .map_or(0, |bill| bill.amount.get().cast_signed())
     }
 
-    /// Returns what remains to be paid. A node without balances knows no part payments: then it is
-    /// 0 if the invoice is cancelled or has a payment, and otherwise the whole amount.
+    /// Returns what remains to be paid.
     pub fn open_minor(&self) -> i64 {
-        match &self.balance {
-            Some(balance) => balance.due.cast_signed(),
-            None if self.status == Some(InvoiceStatus::Cancelled) || !self.payments.is_empty() => 0,
-            None => self.amount_minor(),
-        }
+        self.sums().due.cast_signed()
     }
 
     /// Returns what remains to be paid, or would remain if the invoice had not been cancelled. A
@@ -158,8 +153,7 @@ impl InvoiceFacts {
     }
 
     /// Returns the id of the payment to refund for this step, and how much of it. That is the
-    /// payment which the ledger names as the safest. A cluster without journals does not weigh the
-    /// risks, so there it is the payment that can cover the most.
+    /// payment which the ledger names as the safest, or else the one that can cover the most.
     ///
     /// For example, if 50 are too much and the payment has 30 left, the amount is 30. The next step
     /// then names the other 20. Without a payment in the invoice's currency, returns the step's own
@@ -171,7 +165,7 @@ impl InvoiceFacts {
             .filter(|receipt| receipt.currency == self.currency);
         let rank = |receipt: &&EntryFacts| {
             let is_named = receipt.id.as_str() == step.entry_id();
-            let is_safest = is_named && self.journal.is_some() && part(receipt) > 0;
+            let is_safest = is_named && part(receipt) > 0;
             // Only a step to refund weighs the risks, and a bank takes no transfer back.
             let is_final = self.own_sum().is_some()
                 && receipt.kind == EntryKind::Transfer
@@ -302,43 +296,9 @@ impl InvoiceFacts {
             })
     }
 
-    /// Returns what an operator must do: the step that the node has named, or for a REVIEW on an
-    /// older node one that is derived from the entries. `None`: nothing.
+    /// Returns what an operator must do. `None`: nothing.
     pub fn step(&self) -> Option<StepFacts> {
-        let is_review = self.status == Some(InvoiceStatus::Review);
-        let derived = || is_review.then(|| self.step_of_older_node());
-        self.named_step.clone().or_else(derived)
-    }
-
-    /// Derives the step for a REVIEW from the entries, because a node older than 0.4 names none.
-    fn step_of_older_node(&self) -> StepFacts {
-        use NextStepKind::{CheckDispute, ConfirmOrStrike, ListPayment, Refund, ResolveAttempt};
-        let is_foreign = |entry: &EntryFacts| entry.currency != self.currency;
-        let unclear = self
-            .standing_entries()
-            .find(|entry| entry.doubtful || is_foreign(entry));
-        let to_refund = self.sums().to_refund;
-        let (kind, entry): (_, Option<&Reference>) = match (unclear, self.payments.as_slice()) {
-            _ if self.open_attempt.is_some() => (ResolveAttempt, None),
-            (_, []) => (ResolveAttempt, None),
-            _ if !self.is_submitted() => (NextStepKind::StateDebt, None),
-            (Some(entry), _) if entry.kind == EntryKind::Dispute => (CheckDispute, Some(&entry.id)),
-            (Some(entry), _) if self.source.is_some() && !is_foreign(entry) => {
-                (ListPayment, Some(&entry.id))
-            }
-            (Some(entry), _) if to_refund == 0 || is_foreign(entry) => {
-                (ConfirmOrStrike, Some(&entry.id))
-            }
-            (_, [.., last]) if to_refund > 0 => (Refund, Some(last)),
-            (_, [_, .., last]) if self.balance.is_none() => (Refund, Some(last)),
-            (_, [.., last]) => (ConfirmOrStrike, Some(last)),
-        };
-        StepFacts {
-            kind,
-            entry: entry.cloned(),
-            amount: if kind == Refund { to_refund } else { 0 },
-            ..StepFacts::default()
-        }
+        self.named_step.clone()
     }
 }
 

@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn silence_counts_only_with_a_period_and_grows_with_the_age_of_the_report() {
         let is_silent = |silence_max_ms, silent_ms, age_ms| {
-            let mut report = GetCollectionReportResponse {
+            let report = GetCollectionReportResponse {
                 silence_max_ms,
                 silent_ms,
                 ..Default::default()

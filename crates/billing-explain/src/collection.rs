@@ -318,30 +318,16 @@ fn concerns_payment(reason: PersonReason) -> bool {
 }
 
 impl InvoiceFacts {
-    /// Returns the invoice's case. A cluster before release 5 names none, so there the status
-    /// decides as far as it can. `Unspecified`: the invoice is finished, or the case is not known.
+    /// Returns the invoice's case. `Unspecified`: the invoice is finished, or the case is not known.
     pub fn case(&self) -> CollectionCase {
-        match (&self.message().collection, self.api_status()) {
-            (Some(collection), _) => collection.case(),
-            (None, _) if self.person_reason().is_some() => CollectionCase::NeedsPerson,
-            (None, InvoiceStatus::Pending) => CollectionCase::Scheduled,
-            (None, _) => CollectionCase::Unspecified,
-        }
+        let collection = self.message().collection.as_ref();
+        collection.map_or(CollectionCase::Unspecified, v1::Collection::case)
     }
 
-    /// Returns why the invoice needs a person, or None in the other cases. Before release 5, only
-    /// a next step and FAILED give a reason. `Unspecified` is the reason of a newer release.
+    /// Returns why the invoice needs a person, or None in the other cases. `Unspecified` is the
+    /// reason of a newer release.
     pub fn person_reason(&self) -> Option<PersonReason> {
-        match (&self.message().collection, self.api_status()) {
-            (Some(_), _) => self.message().person_reason(),
-            (None, InvoiceStatus::Cancelled) => None,
-            (None, _) if self.step().is_some() => Some(PersonReason::Question),
-            (None, InvoiceStatus::Failed) if self.lost_a_payment() => {
-                Some(PersonReason::MoneyReturned)
-            }
-            (None, InvoiceStatus::Failed) => Some(PersonReason::Failed),
-            (None, _) => None,
-        }
+        self.message().person_reason()
     }
 
     /// Returns the ids of the refunds that have failed, until a person has checked them.
@@ -394,7 +380,7 @@ impl InvoiceFacts {
 }
 
 /// Returns the case in a word or two, or the [`reason_key`] if the invoice needs a person. Empty:
-/// the invoice is finished, or the cluster names no case.
+/// the invoice is finished.
 pub fn case_name(state: &InvoiceFacts) -> String {
     let Some(collection) = &state.message().collection else {
         return String::new();
@@ -864,7 +850,7 @@ mod tests {
     fn a_job_is_advised_no_call_that_cannot_pay() {
         let expired = |reason| {
             let mut read = needing(reason, InvoiceStatus::Failed);
-            read.invoice.get_or_insert_default().note = "declined: expired_card".to_owned();
+            read.decline_code = Some("expired_card".to_owned());
             read.order.get_or_insert_default().caller_retries = true;
             step_of(read)
         };

@@ -201,11 +201,7 @@ pub fn check_against_balance(state: &InvoiceFacts, action: &RecordAction) -> Res
     let reference = new.entry_id.clone();
     let known = state.entry(&reference);
     if known.is_some_and(|entry| entry.struck) || state.has_struck_payment(&reference) {
-        // Without a journal, a payment of all that is open may count again.
-        return match new.amount_minor {
-            0 if state.journal.is_none() => Ok(()),
-            _ => Err(Mistake::Struck { reference }),
-        };
+        return Err(Mistake::Struck { reference });
     }
     if let Some(known) = known {
         let is_repeat = match new.amount_minor {

@@ -18,7 +18,7 @@ use crate::{
     collection::{case_name, reason_label},
     decline::last_decline,
     facts::{ActionFacts, EntryFacts, InvoiceFacts},
-    invoice::{due, payments, terms},
+    invoice::{due, terms},
     journal::{action_name, dispute_amount, grace_sentence, refund_reason},
     json::{self, Json, enum_name, object, status, time},
     own_payment::pending_line,
@@ -42,8 +42,7 @@ impl From<v1::Invoice> for Json {
 }
 
 impl From<GetInvoiceResponse> for Json {
-    fn from(mut state: GetInvoiceResponse) -> Json {
-        state.charge_references = payments(&state).to_vec();
+    fn from(state: GetInvoiceResponse) -> Json {
         object! {
             GetInvoiceResponse {
                 invoice, status: json::status(status), lease, open_attempt, charge_reference, attempts,
@@ -151,7 +150,7 @@ impl From<&BooksView> for Json {
     }
 }
 
-/// The field `journal` of an invoice. None: the cluster keeps no journals.
+/// The field `journal` of an invoice. None: the ledger does not know the id.
 pub fn journal_json(state: &InvoiceFacts) -> Option<Json> {
     let journal = state.message().journal.clone()?;
     let undoable: Vec<_> = state.undoable().iter().collect();
@@ -289,7 +288,7 @@ fn reason_value(collection: &v1::Collection) -> Option<String> {
     name_if_set(collection.reason, name, "PERSON_REASON_")
 }
 
-/// The CSV columns of the invoice's case, with their names. Both are empty before release 5.
+/// The CSV columns of the invoice's case, with their names.  
 fn collection_cells(state: &InvoiceFacts) -> [(&'static str, String); 2] {
     let collection = state.message().collection.as_ref();
     [
@@ -323,22 +322,10 @@ fn balance_json(state: &InvoiceFacts, payment_date: Option<Timestamp>) -> Json {
         source: state.source_id(), provider_object: state.object_id(),
         closing_object: state.closing_object, attempt_outdated: state.attempt_outdated,
         owner: owner(state), revision: state.revision, awaits_debt: state.awaits_debt(),
-        next_step: step_message(state),
+        next_step: state.message().next_step.clone(),
         payment_day: state.payment_day().map(|day| day.to_string()), journal: journal_json(state),
         collection: state.message().collection.as_ref(),
     }
-}
-
-/// The step as the node sent it, or else the step that is derived for an older node.
-fn step_message(state: &InvoiceFacts) -> Option<v1::NextStep> {
-    state.message().next_step.clone().or_else(|| {
-        let step = state.step()?;
-        Some(v1::NextStep::new(
-            step.kind,
-            step.entry_id(),
-            step.amount.cast_signed(),
-        ))
-    })
 }
 
 /// `OPERATOR`, `API` or `SOURCE`. None: the debt is not stated.
@@ -385,7 +372,6 @@ impl From<InvoiceRow> for Json {
 
 /// An invoice in a list, with the values that follow from its state.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct InvoiceRow {
     pub state: InvoiceFacts,
     /// When the ledger made the invoice PAID. None: not PAID, not looked up, or older than the
@@ -622,7 +608,7 @@ pub fn lines(
         lines.push(("due", due(invoice)));
         lines.push(("priority", invoice.priority.to_string()));
     }
-    if reader == Reader::Program || state.balance.is_none() {
+    if reader == Reader::Program {
         lines.push(("charge", state.payment_ids().join(", ")));
     } else {
         let entries = state.entries.iter();
@@ -799,17 +785,13 @@ pub fn sum_or_question(state: &InvoiceFacts, minor: Option<i64>) -> String {
 }
 
 /// The CSV columns of a balance, with their names: the sums in minor units, the payment date, and
-/// all entries in one cell. A node without balances leaves all sums but the open amount empty.
+/// all entries in one cell.  
 pub fn balance_cells(
     state: &InvoiceFacts,
     payment_date: Option<Timestamp>,
 ) -> impl Iterator<Item = (&'static str, String)> {
     let balance = state.balance.as_ref();
-    let sums = SUMS.map(|(name, _, sum)| {
-        let open = (name == "due_minor").then(|| state.open_minor());
-        let minor = balance.map(|balance| sum(balance).cast_signed()).or(open);
-        (name, minor.map(|minor| minor.to_string()))
-    });
+    let sums = SUMS.map(|(name, _, sum)| (name, balance.map(|sums| sum(sums).to_string())));
     let entries: Vec<_> = state
         .entries
         .iter()

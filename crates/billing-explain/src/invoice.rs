@@ -6,19 +6,11 @@ use billing_types::{RefusalKind, refusal_kind};
 
 use crate::text::{date, time};
 
-/// The terms of the newest attempt. None: there was no attempt, or an older server does not say.
+/// The terms of the newest attempt. None: there was no attempt.
 pub fn terms(state: &GetInvoiceResponse) -> Option<&v1::ChargeTerms> {
     let open = state.open_attempt.as_ref();
     open.and_then(|attempt| attempt.terms.as_ref())
         .or(state.last_terms.as_ref())
-}
-
-/// The references of all recorded payments. An older server sends only the first.
-pub fn payments(state: &GetInvoiceResponse) -> &[String] {
-    match state.charge_references.as_slice() {
-        [] if !state.charge_reference.is_empty() => std::slice::from_ref(&state.charge_reference),
-        references => references,
-    }
 }
 
 /// Returns the invoice's id, or else the id in its lease. Empty: the answer has neither.

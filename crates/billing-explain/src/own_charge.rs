@@ -28,12 +28,7 @@ impl InvoiceFacts {
     pub fn running_holders(&self) -> Option<&str> {
         let own = self.own_charge().filter(|own| !own.holders_ended)?;
         self.open_attempt.as_ref()?;
-        // An older node does not say which holders have ended.
-        Some(if own.running_holders.is_empty() {
-            &own.holder
-        } else {
-            &own.running_holders
-        })
+        Some(&own.running_holders)
     }
 
     /// Whether the application looks the open attempt up when it next calls.

@@ -1,17 +1,15 @@
-//! Reads from billingd's own sentences the facts that have no field, because an older node or worker
-//! has written them, or an audit record stores only the words. No other file may take a note, a
-//! reason or a refusal apart. These texts are released, so they do not change.
+//! Reads from billingd's own sentences the facts that have no field, because an older worker has
+//! stored only the words, or an audit record or a refusal has only those. No other file may take a
+//! note, a reason or a refusal apart. These texts are released, so they do not change.
 
-use billing_proto::convert::WireEnum;
-use billing_proto::note;
 use billing_types::debt::ROW_CLOSED;
 use billing_types::limits::{TTL_MS_MAX, TTL_MS_MIN};
-use billing_types::{RetryInMs, ReviewReason, StopReason};
+use billing_types::{RetryInMs, StopReason};
 
 use crate::text::{customer_name, money, span};
 
 /// Begins the reason with which a worker cancels a row that may repeat a lost one. Workers before
-/// 0.4 recognize the cancellation by these words.
+/// 0.4 have stored only these words.
 pub const REPEAT_REASON: &str = "it may repeat a paid invoice that the database has lost";
 /// Begins the reason with which a worker holds an invoice after a restore.
 pub const HOLD_REASON: &str = "a payment from before the restore is still running";
@@ -93,21 +91,6 @@ pub fn held_payment(reason: &str) -> Option<&str> {
 /// Whether a worker has postponed a row with this reason because it may replace another row.
 pub fn is_about_copy(reason: &str) -> bool {
     reason.starts_with("it may replace ") || reason.starts_with("it looks like the paid row ")
-}
-
-/// Returns the code of the newest decline, for a node before 0.6. Empty: there is none.
-pub(crate) fn decline_code(note: &str) -> &str {
-    let last = note.rsplit("; ").next().unwrap_or_default();
-    last.strip_prefix(DECLINED).unwrap_or_default()
-}
-
-/// Returns the reason of a review, for a node before 0.6. `None`: the note begins with a question
-/// about a row, a split or a payer instead.
-pub(crate) fn review_reason(note: &str) -> Option<ReviewReason> {
-    let first = note.split("; ").next()?;
-    (1..)
-        .map_while(ReviewReason::from_number)
-        .find(|reason| first == reason.to_string() || first == note::review_reason(*reason))
 }
 
 /// Returns the note without its part that names the amount due.

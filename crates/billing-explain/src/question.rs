@@ -32,8 +32,6 @@ pub fn question(state: &InvoiceFacts) -> String {
     let sum = state.amount_text(step.amount.cast_signed());
     let clause = match cause {
         Cause::ReportedTooMuch => format!("the recorded payments are {sum} too much"),
-        // A node without balances knows no amounts.
-        Cause::Overpaid if sum.is_empty() => review_clause(state),
         Cause::Overpaid => format!("the customer has paid {sum} too much"),
         Cause::PaymentMayBeCounted | Cause::PaymentOnClosedRow => {
             format!("{is_counted} payment {entry}")

@@ -239,7 +239,7 @@ mod tests {
             due.amount_minor = minor;
             due
         };
-        let mut group = v1::CollectionGroup {
+        let group = v1::CollectionGroup {
             due: vec![amount("EUR", 8_000), amount("USD", 500)],
             due_in_question: vec![amount("EUR", 4_700), amount("USD", 500)],
             ..Default::default()

@@ -377,7 +377,6 @@ impl Action {
             .filter(|_| attempt.is_none() && state.unnamed_payments().is_empty());
         let is_next = next_actions(state).contains(&self);
         let has_choice = !self.entries_to_pick(state).is_empty();
-        let has_journal = state.journal.is_some();
         match self {
             Action::Pause | Action::Resume | Action::Allow => false,
             Action::Retry => match remedy {
@@ -414,8 +413,7 @@ impl Action {
             | Action::Counted => is_next && has_choice,
             Action::Split if cause == Some(Cause::MayBePaidByOther) => true,
             Action::Split => {
-                let may_split =
-                    is_next || state.sums().to_refund > 0 || (has_journal && state.is_submitted());
+                let may_split = is_next || state.sums().to_refund > 0 || state.is_submitted();
                 may_split && divisible(state).next().is_some()
             }
             Action::StateDebt
@@ -425,9 +423,8 @@ impl Action {
             | Action::AcceptRise
             | Action::MoveToCopy
             | Action::RefundVoidRow
-            | Action::KeepVoidRow => is_next,
-            // A cluster without journals takes no answer.
-            Action::ConfirmDue => is_next && has_journal,
+            | Action::KeepVoidRow
+            | Action::ConfirmDue => is_next,
             Action::StateTotal => state.books().is_some(),
             Action::Defer => is_open && status != Cancelled,
             Action::LiftDeferral => state.deferral().is_some(),
@@ -439,7 +436,7 @@ impl Action {
             Action::Transfer => state.is_submitted() || state.awaits_debt(),
             // A table lowers the amount of its row instead.
             Action::Credit => {
-                let may_lower_paid = has_journal && state.sums().owed > 0;
+                let may_lower_paid = state.sums().owed > 0;
                 state.source.is_none()
                     && (state.uncovered_minor() > 0 || state.awaits_debt() || may_lower_paid)
             }
@@ -577,7 +574,6 @@ fn forms_of(action: &choices::Action) -> &'static [Action] {
             RefundRoute::AtStripe | RefundRoute::ByHand | RefundRoute::OutsideStripe => {
                 &[Action::Refund]
             }
-            RefundRoute::ThenStrike => &[Action::Strike],
         },
         Chosen::Split { .. } => &[Action::Split],
         Chosen::ExplainRefund { .. } => &[Action::ExplainRefund],

@@ -14,7 +14,7 @@ use billing_proto::status;
 use billing_proto::v1::preview_change_request::Change;
 use billing_proto::v1::{
     self, InvoiceStatus, balance_service_client::BalanceServiceClient,
-    charge_service_client::ChargeServiceClient, cluster_service_client::ClusterServiceClient,
+    cluster_service_client::ClusterServiceClient,
     collection_service_client::CollectionServiceClient, debt_service_client::DebtServiceClient,
     invoice_service_client::InvoiceServiceClient, journal_service_client::JournalServiceClient,
     lease_service_client::LeaseServiceClient, own_payment_service_client::OwnPaymentServiceClient,
@@ -65,10 +65,6 @@ impl Api {
 
     pub fn invoices(&self) -> InvoiceServiceClient<Api> {
         InvoiceServiceClient::new(self.clone())
-    }
-
-    pub fn charges(&self) -> ChargeServiceClient<Api> {
-        ChargeServiceClient::new(self.clone())
     }
 
     pub fn leases(&self) -> LeaseServiceClient<Api> {
@@ -198,17 +194,11 @@ impl Api {
     /// Makes the call that `change` stands for. A batch call fails if one of its items is refused.
     pub async fn send(&self, change: Change) -> Result<(), Status> {
         let mut invoices = self.invoices();
-        let mut charges = self.charges();
         let mut balances = self.balances();
         let mut debts = self.debts();
         match change {
             Change::Act(request) => self.journals().act(request).await.map(drop),
-            Change::RecordEntry(request) => balances.record_entry(request).await.map(drop),
-            Change::ResolveCharge(request) => charges.resolve_charge(request).await.map(drop),
-            Change::StrikePayment(request) => charges.strike_payment(request).await.map(drop),
-            Change::SplitPayment(request) => debts.split_payment(request).await.map(drop),
             Change::CancelInvoice(request) => invoices.cancel_invoice(request).await.map(drop),
-            Change::WithdrawInvoice(request) => invoices.withdraw_invoice(request).await.map(drop),
             Change::RequeueInvoice(request) => invoices.requeue_invoice(request).await.map(drop),
             Change::RetryInvoice(request) => invoices.retry_invoice(request).await.map(drop),
             Change::RetryWithDefaultMethod(request) => {
@@ -224,6 +214,13 @@ impl Api {
             }
             Change::ReportRows(request) => {
                 none_refused(balances.report_rows(request).await?.into_inner())
+            }
+            Change::RecordEntry(_)
+            | Change::ResolveCharge(_)
+            | Change::StrikePayment(_)
+            | Change::SplitPayment(_)
+            | Change::WithdrawInvoice(_) => {
+                Err(Status::unimplemented("the web UI does not make this call"))
             }
         }
     }

@@ -52,8 +52,7 @@ impl Needs {
     }
 }
 
-/// Returns all that needs a person, by the node's own copy of the ledger. Fails with UNIMPLEMENTED
-/// until the cluster is upgraded.
+/// Returns all that needs a person, by the node's own copy of the ledger.
 ///
 /// A kept report passes no check of roles, so the caller must have listed invoices in the viewer's
 /// name.

@@ -6,7 +6,6 @@ use billing_explain::decline::{self, Remedy};
 use billing_explain::facts::InvoiceFacts;
 use billing_proto::Failure;
 use billing_proto::v1::{InvoiceStatus, PersonReason, UnpaidCause};
-use billing_types::release::TOTALS;
 
 use crate::actions::{Action, next_actions};
 use crate::error::ActionError;
@@ -34,8 +33,6 @@ pub struct Offers {
     pub for_operator: Vec<Action>,
     /// The answers to the next step for which this invoice has no form.
     pub without_form: Vec<Action>,
-    /// The answers to the next step that the cluster takes only after its upgrade.
-    pub after_upgrade: Vec<Action>,
 }
 
 impl Offers {
@@ -55,17 +52,12 @@ impl Offers {
         let needs_new_method = needs_new_method(state);
         for action in actions {
             if asks && answers.contains(&action) && !action.fits(state) {
-                if action == Action::ConfirmDue && state.journal.is_none() {
-                    offers.after_upgrade.push(action);
-                } else {
-                    offers.without_form.push(action);
-                }
+                offers.without_form.push(action);
             }
             // Their buttons name an earlier action or entry.
             if matches!(action, Action::Correct | Action::Undo)
                 || !action.fits(state)
                 || is_futile(action, state)
-                || (action == Action::Defer && visit.ledger.release < TOTALS)
                 || is_refused(visit, action, state).await
             {
                 continue;

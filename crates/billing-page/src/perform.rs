@@ -217,14 +217,14 @@ mod tests {
             ..Default::default()
         };
         for id in ids {
-            let mut entry = v1::Entry {
+            let entry = v1::Entry {
                 entry_id: (*id).to_owned(),
                 own: id.starts_with("pi"),
                 ..Default::default()
             };
             balance.entries.push(entry);
         }
-        let mut message = v1::InvoiceBalance {
+        let message = v1::InvoiceBalance {
             balance: Some(balance),
             ..Default::default()
         };

@@ -2,7 +2,7 @@
 //! mistakes, like those of `billingctl`. Calls nothing.
 //!
 //! An action on money is an `Act` with the version of the invoice's journal, so the ledger refuses
-//! it once the invoice has changed. A cluster without journals gets the released call instead.
+//! it once the invoice has changed.  
 
 use billing_explain::deferral;
 use billing_explain::entry::{
@@ -73,7 +73,7 @@ impl Request<'_> {
             let mut action =
                 v1::SplitAction::new(holder.invoice_id(), payment, &part.invoice_id, part.minor);
             action.even_if_unknown = true;
-            let mut change = on_money(holder, Act::Split(action), true)?;
+            let mut change = on_money(holder, Act::Split(action), true);
             // The first call raises the version. If it succeeds, the form was current.
             if let Change::Act(request) = &mut change
                 && !changes.is_empty()
@@ -177,12 +177,12 @@ impl Request<'_> {
             Action::Reopen => {
                 let amount = minor_units(&form.amount, state.currency_code())?;
                 let reopen = v1::ReopenAction::new(&invoice_id, amount, &reason);
-                on_money(state, Act::Reopen(reopen), false)
+                Ok(on_money(state, Act::Reopen(reopen), false))
             }
             Action::GiveUp => {
                 let seen = state.uncollected_minor().cast_signed();
                 let give_up = v1::GiveUpAction::new(&invoice_id, seen);
-                on_money(state, Act::GiveUp(give_up), false)
+                Ok(on_money(state, Act::GiveUp(give_up), false))
             }
             Action::ForceRelease => {
                 let request = v1::ForceReleaseRequest { invoice_id, reason };
@@ -224,8 +224,6 @@ impl Request<'_> {
                 let status = Status::Failed(report_payment_request::Failed::default());
                 Ok(Change::ReportPayment(self.news(&form.entry, status)))
             }
-            // Without a journal, the ledger records the entry with these values if it is struck
-            // meanwhile.
             Action::Keep | Action::KeepPayment | Action::KeepPayer | Action::Confirm => self
                 .resolve(Word::Charged(Charged {
                     reference: form.entry.clone(),
@@ -237,28 +235,28 @@ impl Request<'_> {
             Action::Defer => {
                 let deferral = deferral::parse(&form.date, self.now.time_zone(), &reason)
                     .map_err(ActionError::Invalid)?;
-                on_money(
+                Ok(on_money(
                     state,
                     Act::Defer(v1::DeferAction::new(&invoice_id, Some(deferral))),
                     false,
-                )
+                ))
             }
-            Action::LiftDeferral => on_money(
+            Action::LiftDeferral => Ok(on_money(
                 state,
                 Act::Defer(v1::DeferAction::new(&invoice_id, None)),
                 false,
-            ),
+            )),
             Action::CheckFailedRefunds => {
                 let check = v1::CheckFailedRefundsAction::new(&invoice_id);
-                on_money(state, Act::CheckFailedRefunds(check), false)
+                Ok(on_money(state, Act::CheckFailedRefunds(check), false))
             }
             Action::CheckLookUp => {
                 let check = v1::CheckLookUpAction::new(&invoice_id);
-                on_money(state, Act::CheckLookUp(check), false)
+                Ok(on_money(state, Act::CheckLookUp(check), false))
             }
             Action::CheckLateReturn => {
                 let check = v1::CheckLateReturnAction::new(&invoice_id);
-                on_money(state, Act::CheckLateReturn(check), false)
+                Ok(on_money(state, Act::CheckLateReturn(check), false))
             }
             Action::Transfer => self.record(EntryKind::Transfer),
             Action::Credit => self.record(EntryKind::CreditNote),
@@ -269,27 +267,27 @@ impl Request<'_> {
             Action::Undo => {
                 let undone = form.undone_action(state).ok_or(ActionError::Stale)?;
                 let undo = undone.id.undo(&invoice_id, &reason);
-                on_money(state, Act::Undo(undo), undone.warning.is_some())
+                Ok(on_money(state, Act::Undo(undo), undone.warning.is_some()))
             }
             Action::ExplainRefund => self.explain_refund(),
             Action::AcceptNewRules => {
                 let accept = v1::AcceptNewRulesAction::new(&invoice_id);
-                on_money(state, Act::AcceptNewRules(accept), false)
+                Ok(on_money(state, Act::AcceptNewRules(accept), false))
             }
             Action::AcceptRepeats => {
                 let accept = v1::AcceptRepeatsAction::new(&invoice_id);
-                on_money(state, Act::AcceptRepeats(accept), false)
+                Ok(on_money(state, Act::AcceptRepeats(accept), false))
             }
             Action::AcceptRise => {
                 let seen = state.step().unwrap_or_default().amount.cast_signed();
                 let accept = v1::AcceptRiseAction::new(&invoice_id, seen);
-                on_money(state, Act::AcceptRise(accept), false)
+                Ok(on_money(state, Act::AcceptRise(accept), false))
             }
-            Action::StateTotal => on_money(state, Act::StateTotal(self.total()?), false),
+            Action::StateTotal => Ok(on_money(state, Act::StateTotal(self.total()?), false)),
             Action::ConfirmDue => {
                 let seen = state.step().unwrap_or_default().amount.cast_signed();
                 let confirm = v1::ConfirmDueAction::new(&invoice_id, seen);
-                on_money(state, Act::ConfirmDue(confirm), false)
+                Ok(on_money(state, Act::ConfirmDue(confirm), false))
             }
             Action::MoveToCopy => self.decide_void_row(v1::VoidRowAnswer::Move),
             Action::RefundVoidRow => self.decide_void_row(v1::VoidRowAnswer::Refund),
@@ -301,7 +299,7 @@ impl Request<'_> {
             }
             Action::Cancel => {
                 let cancel = v1::CancelAction::new(&invoice_id, &reason);
-                on_money(state, Act::Cancel(cancel), false)
+                Ok(on_money(state, Act::Cancel(cancel), false))
             }
         }
     }
@@ -320,17 +318,17 @@ impl Request<'_> {
                 at: Some(date.at),
                 day: date.day,
             };
-            return on_money(self.state, Act::ResolveOn(dated), false);
+            return Ok(on_money(self.state, Act::ResolveOn(dated), false));
         }
         // The form is performed only once its viewer has ticked the box of this question.
         let is_asked = self.action == Action::NotCharged && stop_question(self.state).is_some();
-        on_money(self.state, Act::Resolve(request), is_asked)
+        Ok(on_money(self.state, Act::Resolve(request), is_asked))
     }
 
     fn answer(&self, entry_id: &str, kind: v1::EntryAnswer) -> Result<Change, ActionError> {
         let mut answer = v1::AnswerEntryAction::new(self.state.invoice_id(), entry_id, kind);
         answer.same_as_entry_id.clone_from(&self.form.same_as);
-        on_money(self.state, Act::AnswerEntry(answer), false)
+        Ok(on_money(self.state, Act::AnswerEntry(answer), false))
     }
 
     /// Builds the news that the viewer has just seen this status at the provider.
@@ -365,7 +363,7 @@ impl Request<'_> {
         if new.is_some_and(|new| slips(state, new).contains(&Slip::DebitRunning)) {
             return Err(ActionError::DebitRunning);
         }
-        record.even_if_paid = kind == EntryKind::CreditNote && state.journal.is_some();
+        record.even_if_paid = kind == EntryKind::CreditNote;
         let known = state.entry(&form.reference);
         let is_replacement =
             known.is_some_and(|old| old.struck && old.is_typed && old.kind == kind);
@@ -378,7 +376,7 @@ impl Request<'_> {
             entry.at = Some(date.at);
             record.day = date.day;
         }
-        on_money(state, Act::Record(record), is_replacement)
+        Ok(on_money(state, Act::Record(record), is_replacement))
     }
 
     /// An entry of today gets the present time. Midnight would put it before today's charges.
@@ -405,7 +403,7 @@ impl Request<'_> {
                 evidence: reason,
             }),
         };
-        on_money(state, act, false)
+        Ok(on_money(state, act, false))
     }
 
     fn correct(&self, reason: String) -> Result<Change, ActionError> {
@@ -421,7 +419,7 @@ impl Request<'_> {
             correct.at = Some(date.at);
             correct.day = date.day;
         }
-        on_money(state, Act::Correct(correct), true)
+        Ok(on_money(state, Act::Correct(correct), true))
     }
 
     fn explain_refund(&self) -> Result<Change, ActionError> {
@@ -433,7 +431,7 @@ impl Request<'_> {
         let state = self.state;
         let step = state.step().unwrap_or_default();
         let answer = v1::ExplainRefundAction::new(state.invoice_id(), step.entry_id(), was_gift);
-        on_money(state, Act::ExplainRefund(answer), false)
+        Ok(on_money(state, Act::ExplainRefund(answer), false))
     }
 
     /// The action is the void row's, also on the page of its copy. That page does not know the void
@@ -447,7 +445,7 @@ impl Request<'_> {
         }
         let act = Act::DecideVoidRow(decision);
         if void == state.invoice_id() {
-            on_money(state, act, false)
+            Ok(on_money(state, act, false))
         } else {
             Ok(Change::Act(v1::ActRequest::new(act)))
         }
@@ -517,39 +515,11 @@ impl Request<'_> {
 ///
 /// The ledger wants `confirmed` for a risky undo, and for a request that may be a late copy of an
 /// earlier one. The version rules out a late copy, and [`crate::warnings`] asks about the rest.
-fn on_money(state: &InvoiceFacts, act: Act, confirmed: bool) -> Result<Change, ActionError> {
-    let Some(journal) = &state.journal else {
-        return released_call(state, act);
-    };
+fn on_money(state: &InvoiceFacts, act: Act, confirmed: bool) -> Change {
     let mut request = v1::ActRequest::new(act);
-    request.version = Some(journal.version);
+    request.version = state.journal.as_ref().map(|journal| journal.version);
     request.confirmed = confirmed;
-    Ok(Change::Act(request))
-}
-
-/// Returns the call that means the same before release 5. The leader may not know `Act` then.
-fn released_call(state: &InvoiceFacts, act: Act) -> Result<Change, ActionError> {
-    match act {
-        Act::Record(record) => Ok(Change::RecordEntry(record.entry.unwrap_or_default())),
-        Act::Strike(strike) => Ok(Change::StrikePayment(strike)),
-        Act::Resolve(resolve) => Ok(Change::ResolveCharge(resolve)),
-        Act::Split(split) => Ok(Change::SplitPayment(v1::SplitPaymentRequest::new(
-            &split.invoice_id,
-            &split.entry_id,
-            &split.to_invoice_id,
-            split.amount_minor,
-        ))),
-        Act::Cancel(v1::CancelAction {
-            invoice_id, reason, ..
-        }) => Ok(if state.open_attempt.is_some() {
-            Change::WithdrawInvoice(v1::WithdrawInvoiceRequest { invoice_id, reason })
-        } else {
-            Change::CancelInvoice(v1::CancelInvoiceRequest { invoice_id, reason })
-        }),
-        _ => Err(ActionError::invalid(
-            "This works only once the upgrade of billingd is finished",
-        )),
-    }
+    Change::Act(request)
 }
 
 #[cfg(test)]
@@ -558,11 +528,11 @@ mod tests {
     use crate::visit::Fields;
 
     /// The call for a transfer that a clerk in Berlin records on 3 December.
-    fn transfer(journal_version: Option<u32>) -> Change {
+    fn transfer(version: u32) -> Change {
         let mut message = v1::InvoiceBalance::default();
         let invoice = message.invoice.get_or_insert_default();
         invoice.invoice.get_or_insert_default().currency = "EUR".into();
-        message.journal = journal_version.map(|version| v1::Journal {
+        message.journal = Some(v1::Journal {
             version,
             ..Default::default()
         });
@@ -581,9 +551,8 @@ mod tests {
     }
 
     #[test]
-    fn only_a_cluster_with_journals_gets_the_version_and_the_day() {
-        assert!(matches!(transfer(None), Change::RecordEntry(_)));
-        let Change::Act(request) = transfer(Some(7)) else {
+    fn a_transfer_has_the_version_and_the_day() {
+        let Change::Act(request) = transfer(7) else {
             panic!("no Act");
         };
         assert_eq!(request.version, Some(7));

@@ -83,10 +83,3 @@ pub use reply::*;
 pub use row_question::{Rise, VoidRowAnswer};
 pub use snapshot::{BadSnapshot, Broken};
 pub use time_range::TimeRange;
-
-// The names before version 0.5. Programs reach these types through the client and the gate.
-#[doc(hidden)]
-pub use self::{
-    AttemptOutcome as Outcome, AuditEvent as What, InvoiceNextStep as NextStep,
-    Resolution as Verdict,
-};

@@ -338,7 +338,6 @@ pub fn invoices(
 }
 
 /// The invoices that need a person for this reason, or with `Unspecified` for any, in order of id.
-/// Fails until the cluster is upgraded.
 pub fn invoices_needing_person(
     client: &Client,
     reason: v1::PersonReason,

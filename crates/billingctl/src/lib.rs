@@ -17,6 +17,7 @@ pub mod fuzz;
 mod http_port;
 mod invoices;
 mod members;
+mod old_release;
 mod output;
 mod progress;
 mod refusal;

@@ -1,7 +1,9 @@
 //! The answers about balances. `process/operator/entries.rs` tests what the real ledger does with
 //! an entry.
 
-use billing_proto::v1::{EntryKind, InvoiceStatus};
+use billing_core::ReviewReason;
+use billing_proto::convert::WireEnum;
+use billing_proto::v1::{EntryKind, InvoiceStatus, NextStepKind, Owner};
 
 use super::*;
 
@@ -91,6 +93,44 @@ fn balance(id: &str, mut state: v1::GetInvoiceResponse) -> v1::InvoiceBalance {
     sums.paid_minor = received.map(|entry| entry.amount_minor).sum::<i64>() - sums.disputed_minor;
     sums.due_minor = (sums.owed_minor - sums.paid_minor).max(0);
     sums.to_refund_minor = (sums.paid_minor - sums.owed_minor).max(0);
+    read.set_owner(if read.source.is_empty() {
+        Owner::Operator
+    } else {
+        Owner::Source
+    });
+    read.revision = 1;
+    let decline = state.note.strip_prefix("declined: ");
+    read.decline_code = Some(decline.unwrap_or_default().into());
+    if state.status() == InvoiceStatus::Review {
+        let (reason, kind, entry, amount_minor) = match id {
+            "inv-silent" => (
+                ReviewReason::Unanswered,
+                NextStepKind::ResolveAttempt,
+                "",
+                0,
+            ),
+            "inv-late" => (
+                ReviewReason::WasCancelled,
+                NextStepKind::Refund,
+                "bank transfer 9",
+                1_250,
+            ),
+            "inv-table" => (
+                ReviewReason::OtherSum,
+                NextStepKind::ListPayment,
+                "pi_9",
+                500,
+            ),
+            _ => (
+                ReviewReason::SecondCharge,
+                NextStepKind::Refund,
+                "pi_2",
+                sums.to_refund_minor,
+            ),
+        };
+        read.review_reason = reason.number();
+        read.next_step = Some(v1::NextStep::new(kind, entry, amount_minor));
+    }
     read.invoice = Some(state);
     read.balance = Some(sums);
     read
@@ -109,30 +149,29 @@ impl Node {
             }
         }
         let mut read = balance(id, state);
-        if self.script.journals {
-            journal::add_journal(id, &mut read);
-        }
+        journal::add_journal(id, &mut read);
         if self.script.needs {
-            collection::add_collection(id, &mut read);
+            collection::add_need(id, &mut read);
+        } else {
+            collection::add_case(&mut read);
         }
         read
+    }
+
+    /// Records the transfer, and returns the invoice's new status.
+    pub(super) fn record(&self, entry: v1::RecordEntryRequest) -> Result<InvoiceStatus, Status> {
+        let id = entry.invoice_id;
+        scripted_error(&id)?;
+        let transfer = (id.clone(), entry.entry_id);
+        self.transfers
+            .lock()
+            .expect("no request panics")
+            .extend([transfer]);
+        Ok(self.balance(&id).invoice.unwrap_or_default().status())
     }
 }
 
 pub(super) fn answer(answers: &mut Answers<Node>) {
-    answers.unary(|node, request: v1::RecordEntryRequest| {
-        let id = request.invoice_id;
-        scripted_error(&id)?;
-        let transfer = (id.clone(), request.entry_id);
-        node.transfers
-            .lock()
-            .expect("no request panics")
-            .extend([transfer]);
-        let answer = v1::RecordEntryResponse {
-            status: node.balance(&id).invoice.unwrap_or_default().status,
-        };
-        Ok(answer)
-    });
     answers.unary(|node, request: v1::GetBalancesRequest| {
         let mut answer = v1::GetBalancesResponse::default();
         for id in request.invoice_ids.iter().filter(|id| *id != "inv-nobody") {
@@ -153,12 +192,4 @@ pub(super) fn answer(answers: &mut Answers<Node>) {
     });
     answers
         .unary(|_, _: v1::ListObjectsToCloseRequest| Ok(v1::ListObjectsToCloseResponse::default()));
-    answers.unary(|_, _: v1::GetLedgerRequest| {
-        let ledger = v1::GetLedgerResponse {
-            release: 3,
-            has_test_attempts: true,
-            ..Default::default()
-        };
-        Ok(ledger)
-    });
 }

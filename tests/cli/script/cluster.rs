@@ -4,7 +4,7 @@ use billing_core::{
     Actor, Bootstrap, Command, Config, Ledger, LedgerId,
     MembershipReason::{self, EvenVoters, IdUsed, Lags, NotAMember, WrongRole},
     Stamp, SubmitInvoice,
-    limits::{SESSIONS_OPEN_MAX, WAITERS_PER_INVOICE_MAX},
+    limits::{RELEASE, SESSIONS_OPEN_MAX, WAITERS_PER_INVOICE_MAX},
 };
 
 use super::*;
@@ -92,6 +92,9 @@ impl Node {
             .zip(1..)
             .map(|(address, id)| self.member(id, address, true))
             .collect();
+        if self.script.upgrade_waits {
+            members.push(self.member(4, "127.0.0.1:7104", false));
+        }
         if self.script.lagging_learner {
             members.push(v1::Member {
                 matched_index: if self.id == 1 { 4_000 } else { 0 },
@@ -133,7 +136,7 @@ impl Node {
                 disk_full: true,
                 version: "9.0.0".into(),
                 format: 2,
-                release: 3,
+                release: RELEASE + 1,
                 term: 4,
                 ..healthy
             },
@@ -193,8 +196,8 @@ impl Node {
             first_log_index: 7_001,
             data_bytes: 3_500_000,
             waiters: 1,
-            release: 2,
-            release_in_use: 2,
+            release: RELEASE,
+            release_in_use: RELEASE,
             disk_free_bytes: 40 << 30,
             disk_size_bytes: 64 << 30,
             not_ready: if status_requests < self.script.not_ready_answers {
@@ -206,6 +209,18 @@ impl Node {
         };
         if self.script.unhealthy {
             self.with_problems(healthy)
+        } else if self.script.old_nodes {
+            v1::GetStatusResponse {
+                version: "0.7.0".into(),
+                release: 7,
+                release_in_use: 7,
+                ..healthy
+            }
+        } else if self.script.upgrade_waits {
+            v1::GetStatusResponse {
+                release_in_use: 7,
+                ..healthy
+            }
         } else {
             healthy
         }
@@ -214,6 +229,17 @@ impl Node {
 
 pub(super) fn answer(answers: &mut Answers<Node>) {
     answers.unary(|node, _: v1::GetStatusRequest| Ok(node.status()));
+    answers.unary(|node, _: v1::GetLedgerRequest| {
+        Ok(v1::GetLedgerResponse {
+            release: if node.script.old_nodes || node.script.upgrade_waits {
+                7
+            } else {
+                RELEASE
+            },
+            has_test_attempts: true,
+            ..Default::default()
+        })
+    });
     answers.unary(|_, request: v1::ForceReleaseRequest| {
         scripted_error(&request.invoice_id)?;
         let was_leased = request.invoice_id != "inv-free";
@@ -279,6 +305,7 @@ pub(super) fn answer(answers: &mut Answers<Node>) {
         };
         Ok(v1::TransferLeaderResponse { leader_id })
     });
+    answers.unary(|_, _: v1::ListWorkersRequest| Ok(v1::ListWorkersResponse::default()));
     answers.unary(|_, _: v1::GetIdentityRequest| Ok(v1::GetIdentityResponse::default()));
     answers.unary(|node, _: v1::TakeSnapshotRequest| match node.id {
         3 => Err(not_applied("the node is stopping")),

@@ -27,10 +27,30 @@ const NEEDS: [(&str, PersonReason); 17] = [
     ("row-unlisted", PersonReason::NoMethod),
 ];
 
-/// Gives the invoice its case, and the owner with which its id begins.
-pub(super) fn add_collection(id: &str, read: &mut v1::InvoiceBalance) {
-    read.revision = 1;
-    read.set_owner(Owner::Operator);
+/// Gives the invoice the case that its status suggests.
+pub(super) fn add_case(read: &mut v1::InvoiceBalance) {
+    use CollectionCase::{NeedsPerson, NotDue, Running, Scheduled};
+    let invoice = read.invoice.clone().unwrap_or_default();
+    let sums = read.balance.clone().unwrap_or_default();
+    let has_lost_money = sums.disputed_minor > 0 || !invoice.struck_references.is_empty();
+    let (case, reason) = match invoice.status() {
+        InvoiceStatus::Paid | InvoiceStatus::Cancelled => Default::default(),
+        InvoiceStatus::Review => (NeedsPerson, PersonReason::Question),
+        InvoiceStatus::Failed if has_lost_money => (NeedsPerson, PersonReason::MoneyReturned),
+        InvoiceStatus::Failed => (NeedsPerson, PersonReason::Failed),
+        InvoiceStatus::Pending if invoice.next_attempt_in_ms == 0 => {
+            (NotDue, PersonReason::Unspecified)
+        }
+        InvoiceStatus::Pending => (Scheduled, PersonReason::Unspecified),
+        _ => (Running, PersonReason::Unspecified),
+    };
+    let collection = read.collection.insert(Default::default());
+    collection.set_case(case);
+    collection.set_reason(reason);
+}
+
+/// Gives the invoice its case by [`NEEDS`], and the owner with which its id begins.
+pub(super) fn add_need(id: &str, read: &mut v1::InvoiceBalance) {
     if id.starts_with("row-") {
         read.set_owner(Owner::Source);
         read.source = "shop".into();
@@ -55,6 +75,7 @@ pub(super) fn add_collection(id: &str, read: &mut v1::InvoiceBalance) {
             let invoice = read.invoice.get_or_insert_default();
             invoice.set_status(InvoiceStatus::Failed);
             invoice.note = "declined: amount_too_small".into();
+            read.decline_code = Some("amount_too_small".into());
         }
         "inv-failed" => collection.tried_methods = vec!["pm_1".into()],
         _ => {}
@@ -99,6 +120,7 @@ fn group(node: &Node, reason: PersonReason) -> v1::CollectionGroup {
 pub(super) fn answer(answers: &mut Answers<Node>) {
     answers.unary(|node, _: v1::GetCollectionReportRequest| {
         let mut reasons = NEEDS.map(|(_, reason)| reason).to_vec();
+        reasons.retain(|_| node.script.needs);
         reasons.sort();
         reasons.dedup();
         let answer = v1::GetCollectionReportResponse {

@@ -101,6 +101,15 @@ fn submit(
 
 pub(super) fn answer(answers: &mut Answers<Node>) {
     answers.client_streaming(submit);
+    answers.unary(|node, request: v1::StateDebtsRequest| {
+        let submission = |debt: v1::DebtStatement| v1::SubmitInvoicesRequest {
+            invoice: debt.invoice,
+        };
+        submit(
+            node,
+            request.statements.into_iter().map(submission).collect(),
+        )
+    });
     answers.unary(|_, request: v1::GetInvoiceRequest| {
         scripted_error(&request.invoice_id)?;
         Ok(state(&request.invoice_id))
@@ -139,10 +148,6 @@ pub(super) fn answer(answers: &mut Answers<Node>) {
         let status = InvoiceStatus::Cancelled.into();
         Ok(v1::CancelInvoiceResponse { status })
     });
-    answers.unary(|_, _: v1::WithdrawInvoiceRequest| {
-        let status = InvoiceStatus::InDoubt.into();
-        Ok(v1::WithdrawInvoiceResponse { status })
-    });
     answers.unary(|_, request: v1::RequeueInvoiceRequest| {
         scripted_error(&request.invoice_id)?;
         let status = InvoiceStatus::Pending.into();
@@ -152,36 +157,6 @@ pub(super) fn answer(answers: &mut Answers<Node>) {
         scripted_error(&request.invoice_id)?;
         let status = InvoiceStatus::Pending.into();
         Ok(v1::RetryInvoiceResponse { status })
-    });
-    answers.unary(|_, request: v1::MarkInvoicePaidRequest| {
-        scripted_error(&request.invoice_id)?;
-        refuse_if_attempt_open(&request.invoice_id)?;
-        let status = InvoiceStatus::Paid.into();
-        Ok(v1::MarkInvoicePaidResponse { status })
-    });
-    answers.unary(|_, request: v1::ResolveChargeRequest| {
-        scripted_error(&request.invoice_id)?;
-        let status = match request.word {
-            Some(v1::resolve_charge_request::Word::Charged(_)) => InvoiceStatus::Paid.into(),
-            Some(v1::resolve_charge_request::Word::NotCharged(_)) => InvoiceStatus::Failed.into(),
-            None => return Err(Status::invalid_argument("no word")),
-        };
-        Ok(v1::ResolveChargeResponse { status })
-    });
-    answers.unary(|_, request: v1::StrikePaymentRequest| {
-        scripted_error(&request.invoice_id)?;
-        let payments = state(&request.invoice_id).charge_references;
-        if !payments.contains(&request.reference) {
-            return Err(refused(&Rejection::InvalidArgument {
-                field: "reference".into(),
-                bound: "that of a payment which is recorded for the invoice".into(),
-            }));
-        }
-        let status = match payments.len() {
-            1 => InvoiceStatus::Failed.into(),
-            _ => InvoiceStatus::Paid.into(),
-        };
-        Ok(v1::StrikePaymentResponse { status })
     });
     answers.unary(|_, request: v1::ForgetProviderObjectRequest| {
         scripted_error(&request.invoice_id)?;

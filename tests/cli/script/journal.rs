@@ -1,11 +1,13 @@
-//! The answers about journals that are hard to get from a real node: after an upgrade, and for a
-//! caller with the role `gate`. `process/operator/undo.rs` tests what the real ledger does.
+//! The answers to an operator's actions. `process/operator/undo.rs` tests what the real ledger does.
 
-use billing_proto::v1::{InvoiceStatus, act_request::Action, preview_change_request::Change};
+use billing_proto::v1::{
+    InvoiceStatus, act_request::Action, preview_change_request::Change,
+    resolve_charge_request::Word,
+};
 
 use super::*;
 
-/// Gives the invoices of this file their journals. The others have none, as before an upgrade.
+/// Gives the invoice its journal, which is empty for most.
 pub(super) fn add_journal(id: &str, read: &mut v1::InvoiceBalance) {
     let mut journal = v1::Journal::default();
     match id {
@@ -30,21 +32,51 @@ pub(super) fn add_journal(id: &str, read: &mut v1::InvoiceBalance) {
             transfer.set_warning(v1::UndoWarning::MoneyMovedSince);
             journal.undoable.push(transfer);
         }
-        _ => return,
+        _ => {}
     }
     read.journal = Some(journal);
 }
 
+fn resolve(action: &v1::ResolveChargeRequest) -> Result<InvoiceStatus, Status> {
+    scripted_error(&action.invoice_id)?;
+    match action.word {
+        Some(Word::Charged(_)) => Ok(InvoiceStatus::Paid),
+        Some(Word::NotCharged(_)) => Ok(InvoiceStatus::Failed),
+        None => Err(Status::invalid_argument("no word")),
+    }
+}
+
+fn strike(action: &v1::StrikePaymentRequest) -> Result<InvoiceStatus, Status> {
+    scripted_error(&action.invoice_id)?;
+    let payments = state(&action.invoice_id).charge_references;
+    if !payments.contains(&action.reference) {
+        return Err(refused(&Rejection::InvalidArgument {
+            field: "reference".into(),
+            bound: "that of a payment which is recorded for the invoice".into(),
+        }));
+    }
+    Ok(match payments.len() {
+        1 => InvoiceStatus::Failed,
+        _ => InvoiceStatus::Paid,
+    })
+}
+
 pub(super) fn answer(answers: &mut Answers<Node>) {
-    answers.unary(|_, request: v1::ActRequest| match request.action {
-        Some(Action::Strike(_) | Action::Resolve(_)) => {
-            Err(Status::permission_denied("this needs the role operator"))
-        }
-        Some(Action::Undo(_)) if request.confirmed && request.version == Some(0) => {
-            Ok(v1::ActResponse::default())
-        }
-        Some(Action::AcceptNewRules(_)) => Ok(v1::ActResponse::default()),
-        _ => Err(Status::invalid_argument("the script has no such action")),
+    answers.unary(|node, request: v1::ActRequest| {
+        let status = match request.action {
+            Some(Action::Record(record)) => node.record(record.entry.unwrap_or_default())?,
+            Some(Action::Cancel(_)) => InvoiceStatus::InDoubt,
+            Some(Action::Strike(action)) => strike(&action)?,
+            Some(Action::Resolve(action)) => resolve(&action)?,
+            Some(Action::Undo(_)) if request.confirmed && request.version == Some(0) => {
+                InvoiceStatus::Pending
+            }
+            Some(Action::AcceptNewRules(_)) => InvoiceStatus::Pending,
+            _ => return Err(Status::invalid_argument("the script has no such action")),
+        };
+        Ok(v1::ActResponse {
+            status: status.into(),
+        })
     });
     answers.unary(|node, request: v1::PreviewChangeRequest| {
         if !matches!(request.change, Some(Change::Act(act)) if act.confirmed) {

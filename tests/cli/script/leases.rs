@@ -63,6 +63,7 @@ fn watch(
 pub(super) fn answer(answers: &mut Answers<Node>) {
     answers.unary(keep_alive);
     answers.server_streaming(watch);
+    answers.unary(|_, _: v1::GetLeaseAgesRequest| Ok(v1::GetLeaseAgesResponse::default()));
     answers.unary(|_, request: v1::OpenSessionRequest| {
         let session = v1::Session {
             session_id: request.session_id,

@@ -68,11 +68,11 @@ pub struct Script {
     pub joining_node: bool,
     /// There is no leader.
     pub leaderless: bool,
-    /// The nodes run a release without balances.
-    pub older: bool,
-    /// The nodes keep journals, and the caller may strike and resolve only by the older calls.
-    pub journals: bool,
-    /// The nodes say which invoices need a person.
+    /// The nodes are of version 0.7.
+    pub old_nodes: bool,
+    /// Today's nodes have started on the data of 0.7, and wait for node 4, which is down.
+    pub upgrade_waits: bool,
+    /// The invoices of `collection.rs` need a person.
     pub needs: bool,
     /// Each node says in so many of its first status answers that it is not ready.
     pub not_ready_answers: u64,
@@ -97,16 +97,12 @@ impl Script {
                 status_requests: Arc::default(),
                 transfers: Arc::clone(&transfers),
             });
-            leases::answer(&mut answers);
-            invoices::answer(&mut answers);
             cluster::answer(&mut answers);
-            if !self.older {
+            if !self.old_nodes && !self.upgrade_waits {
+                leases::answer(&mut answers);
+                invoices::answer(&mut answers);
                 balances::answer(&mut answers);
-            }
-            if self.journals {
                 journal::answer(&mut answers);
-            }
-            if self.needs {
                 collection::answer(&mut answers);
             }
             server.add_node(address, answers);

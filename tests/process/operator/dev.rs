@@ -122,11 +122,10 @@ async fn nodes_alone_end_with_a_killed_make_and_keep_their_data() -> Result<()> 
     second.stop().await
 }
 
-/// Up to release 0.3, `make cluster` ran `billing-demo cluster`, which ran the harness's cluster on
-/// the default ports.
+/// Up to release 0.3, `make cluster` ran the harness's cluster on the default ports.
 #[tokio::test]
 #[ignore = "long"]
-async fn billing_demo_cluster_opens_the_folder_of_an_earlier_release() -> Result<()> {
+async fn dev_opens_the_folder_of_an_earlier_release() -> Result<()> {
     if !require("a network namespace", VirtualNetwork::create(0).is_ok()) {
         return Ok(());
     }
@@ -138,18 +137,20 @@ async fn billing_demo_cluster_opens_the_folder_of_an_earlier_release() -> Result
     .await?;
     earlier.submit(invoices(1)).await?;
     earlier.stop().await?;
-    let demo = || {
-        let mut command = command("billing-demo cluster --data old --log warn --operator-token")?;
+    let dev = || {
+        let mut command = command("billingctl dev --nodes-only --nodes 3 --data old")?;
+        command.env("BILLINGD_LOG", "warn");
+        command.env("BILLINGD_OPERATOR_TOKEN", "true");
         command.current_dir(&folder);
         anyhow::Ok(command)
     };
     let taken = TcpListener::bind("127.0.0.1:8103")?;
-    run(&mut demo()?)?.expect(2, &["deprecated", "cannot listen on 127.0.0.1:8103"])?;
+    run(&mut dev()?)?.expect(2, &["cannot listen on 127.0.0.1:8103"])?;
     drop(taken);
 
     // The user's own worker and sandbox may run beside it.
     let _theirs = [7300, 7301].map(|port| TcpListener::bind(("127.0.0.1", port)));
-    let mut cluster = Dev::start_as_given(folder.path(), demo()?).await?;
+    let mut cluster = Dev::start_as_given(folder.path(), dev()?).await?;
     billingctl(&earlier, "invoice get inv-0", 0, &["cus-1"]).await?;
     billingctl(&earlier, "whoami", 0, &["unix:"]).await?;
     assert!(!cluster.printed().contains("INFO"));

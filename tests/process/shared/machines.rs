@@ -184,7 +184,7 @@ pub fn whoami(machine: usize, token_file: &str) -> String {
 pub async fn change_access(site: &Site) -> Result<()> {
     site.check(&format!(
         "1$ billingctl token revoke --hashes {TOKENS} --name ana => 0
-         1$ billingctl token create --hashes {TOKENS} --name cy --roles clerk >cy.token => 0 => before version 0.5
+         1$ billingctl token create --hashes {TOKENS} --name cy --roles clerk >cy.token => 0 => shown only this once
          desk$ billingctl cluster init-tls --dir new --node 1=$NETWORK.1 => 0
          desk$ billingctl cluster issue-cert --dir new --name dee --roles reader => 0
          1$ cat new/ca.crt >>{CA} => 0"

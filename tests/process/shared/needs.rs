@@ -23,7 +23,7 @@ pub async fn page(cluster: &Cluster, path: &str) -> Result<String> {
 async fn reported(cluster: &Cluster) -> Result<BTreeMap<String, String>> {
     let report = cluster.client.collection_report(false).await?;
     let mut needs = BTreeMap::new();
-    for mut group in report.context("the cluster has no report")?.groups {
+    for mut group in report.groups {
         if group.case() == v1::CollectionCase::NeedsPerson {
             let name = group.reason().as_str_name();
             let name = name.trim_start_matches("PERSON_REASON_").to_lowercase();
@@ -55,7 +55,7 @@ pub async fn check_all_agree(cluster: &Cluster, needs: &Needs<'_>) -> Result<()>
     let checks = doctor["checks"].as_array().context("no checks")?;
     let check = |name: &str| checks.iter().find(|check| check["check"] == name);
     let report = cluster.client.collection_report(false).await?;
-    let groups = report.context("the cluster has no report")?.groups;
+    let groups = report.groups;
     let mut all = Vec::new();
     for (reason, ids) in needs {
         let ids: Vec<_> = ids.split(' ').collect();

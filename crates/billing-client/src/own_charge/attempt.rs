@@ -121,11 +121,7 @@ pub(super) fn report(key: &str, token: FencingToken, outcome: Outcome) -> v1::Fi
 }
 
 /// Builds the report of a holder that sends nothing any more.
-pub(super) fn last_report(
-    key: &str,
-    token: FencingToken,
-    outcome: &ChargeOutcome,
-) -> v1::FinishRequest {
+fn last_report(key: &str, token: FencingToken, outcome: &ChargeOutcome) -> v1::FinishRequest {
     let mut request = report(key, token, outcome.to_wire());
     request.function_ended = true;
     request

@@ -5,19 +5,17 @@ use std::time::Duration;
 
 use billing_proto::v1::{ChargeReason, begin_response};
 use billing_proto::{Failure, v1};
+use billing_types::Rejection;
 use billing_types::limits::OWN_TTL_MS;
-use billing_types::{FencingToken, Rejection};
 use tokio::runtime::Handle;
 
-use super::attempt::last_report;
-use super::types::{ChargeOutcome, OwnCharge, Permission};
-use crate::balances::{if_known, needs_upgrade};
+use super::types::{OwnCharge, Permission};
 use crate::calls::{Repeat, Reply};
 use crate::client::Client;
 use crate::guard::REISSUES_MAX;
 use crate::lanes::Lane;
 use crate::open_call::OpenCall;
-use crate::unary::{Unary, missing};
+use crate::unary::missing;
 
 /// The cluster's answer to a Begin.
 pub(super) enum Answer {
@@ -106,11 +104,11 @@ impl Client {
             copy
         };
         let reply = self.call_copies::<v1::BeginRequest, _>(Repeat::Freely, open.limits, next_copy);
-        if_known(reply.await)?.ok_or_else(|| needs_upgrade(v1::BeginRequest::METHOD))
+        reply.await
     }
 
     /// Gives back any permission that a copy of this Begin has got, and returns the invoice's new
-    /// state. Returns None if it has got none, or the cluster is too old to say.
+    /// state. Returns None if it has got none. No later copy gets one.
     async fn give_back(
         &self,
         begin: &v1::BeginRequest,
@@ -121,37 +119,16 @@ impl Client {
             request_id: begin.request_id.clone(),
         };
         let open = self.open_call(Lane::Reports, limit).await?;
-        let reply = if_known(self.call(Repeat::Freely, open.limits, request).await)?;
-        Ok(reply.and_then(|reply| reply.value.state))
+        let reply = self.call(Repeat::Freely, open.limits, request).await?;
+        Ok(reply.value.state)
     }
 
     /// Gives back the permission that an unanswered Begin may have caused. The invoice would
     /// otherwise need a person. Returns false if the cluster has not answered.
     async fn take_begin_back(self, request: v1::BeginRequest) -> bool {
         let limit = Duration::from_millis(OWN_TTL_MS);
-        match self.give_back(&request, limit).await {
-            Ok(Some(_)) => return true,
-            Ok(None) => {}
-            Err(failure) => return matches!(failure, Failure::Rejected(_)),
-        }
-        // A cluster that still has a node before version 0.7 ignores GiveBack, and answers as if no
-        // copy had got a permission. It takes back only one that a repeat gets.
-        let Ok(open) = self.open_call(Lane::Begins, limit).await else {
-            return false;
-        };
-        let answer = match self.send_begin(request, &AtomicU32::new(1), open).await {
-            Ok(reply) => reply.value.answer,
-            Err(failure) => return matches!(failure, Failure::Rejected(_)),
-        };
-        let Some(begin_response::Answer::Permission(granted)) = answer else {
-            return true;
-        };
-        let request = last_report(
-            &granted.key,
-            FencingToken(granted.token),
-            &ChargeOutcome::too_late(),
-        );
-        self.finish_own_charge(request, limit).await.is_ok()
+        let given_back = self.give_back(&request, limit).await;
+        matches!(given_back, Ok(_) | Err(Failure::Rejected(_)))
     }
 }
 

@@ -5,7 +5,6 @@ use std::time::SystemTime;
 use billing_proto::{Failure, v1};
 
 use super::news::unix_ms;
-use crate::balances::{if_known, needs_upgrade};
 use crate::calls::Repeat;
 use crate::client::Client;
 use crate::lanes::Lane;
@@ -134,8 +133,7 @@ impl Client {
         R: Unary<Response = v1::OwnInvoice>,
     {
         let open = self.open_call(Lane::Reports, self.inner.deadline).await?;
-        let reply = self.call(Repeat::Freely, open.limits, request).await;
-        let reply = if_known(reply)?.ok_or_else(|| needs_upgrade(R::METHOD))?;
+        let reply = self.call(Repeat::Freely, open.limits, request).await?;
         Ok(reply.value)
     }
 }

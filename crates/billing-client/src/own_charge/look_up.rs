@@ -258,7 +258,7 @@ impl Client {
                 Found::Failed(failed)
             }
             LookUpOutcome::NoPayment => Found::NoPayment(NoPayment::default()),
-            // Money that has gone back needs no ticket, and every release takes it as news.
+            // Money that has gone back needs no ticket, so it is news.
             LookUpOutcome::Returned {
                 payment_id,
                 return_id,

@@ -26,7 +26,6 @@ use billing_proto::{Failure, v1};
 use billing_types::FencingToken;
 use tokio::time::error::Elapsed;
 
-use crate::balances::needs_upgrade;
 use crate::client::Client;
 use attempt::OwnAttempt;
 use begin::Answer;
@@ -89,12 +88,6 @@ impl Client {
             Answer::Refused(state) => return Ok(ChargeResult::refused(state)),
         };
         let attempt = OwnAttempt::start(self, charge, &permission);
-        // An older node has ignored the setting, and would let a caller with the key continue.
-        if charge.request.sends_reference && permission.granted.reference.is_empty() {
-            let outcome = ChargeOutcome::not_sent("the node knows no references");
-            attempt.finish(outcome).await?;
-            return Err(ChargeError::NotBegun(needs_upgrade("sends_reference")));
-        }
         let outcome = if permission.is_fresh() {
             let usage = Arc::clone(&permission.usage);
             send(permission).await.unwrap_or_else(|error| {

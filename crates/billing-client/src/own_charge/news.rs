@@ -6,11 +6,9 @@ use billing_proto::v1::report_payment_request::{
     Day, Failed, MoneyBack, Pending, Reversed, Status, Succeeded,
 };
 use billing_proto::{Failure, v1};
-use billing_types::Rejection;
 
 use super::status::PaymentStatus;
 use super::types::{PaymentFailure, wait_ms};
-use crate::balances::{if_known, needs_upgrade};
 use crate::calls::Repeat;
 use crate::client::Client;
 use crate::lanes::Lane;
@@ -183,16 +181,7 @@ impl Client {
     /// twice, late and in any order, also before the invoice's first charge. After a failure, let
     /// the provider repeat its webhook.
     pub async fn report_payment(&self, news: PaymentNews) -> Result<v1::ChargeState, Failure> {
-        let is_reversal = matches!(news.0.status, Some(Status::Reversed(_)));
-        match self.state_after(news.0).await {
-            // A node of version 0.7 finds no status in a reversal.
-            Err(Failure::Rejected(Rejection::InvalidArgument { field, .. }))
-                if is_reversal && field == "status" =>
-            {
-                Err(needs_upgrade("a reversal"))
-            }
-            state => state,
-        }
+        self.state_after(news.0).await
     }
 
     /// Ends an attempt that a complete export of the provider's payments lacks, and returns the
@@ -210,8 +199,7 @@ impl Client {
         R: Unary<Response = v1::ChargeStateResponse> + Clone,
     {
         let open = self.open_call(Lane::Reports, self.inner.deadline).await?;
-        let reply = self.call(Repeat::Freely, open.limits, request).await;
-        let reply = if_known(reply)?.ok_or_else(|| needs_upgrade(R::METHOD))?;
+        let reply = self.call(Repeat::Freely, open.limits, request).await?;
         reply.value.state.ok_or_else(|| missing("state"))
     }
 }

@@ -17,7 +17,7 @@ use crate::leases::millis;
 
 /// How long a report is repeated by default. It covers the restart of a whole cluster.
 const REPORT_FOR: Duration = Duration::from_secs(300);
-/// When to call again, if the cluster is too old to say.
+/// When to call again, if the state names no time. Zero would make the caller spin.
 const CALL_AGAIN_IN: Duration = Duration::from_secs(10);
 
 /// An invoice that the application charges with its own call to the provider.

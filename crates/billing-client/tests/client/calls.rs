@@ -44,6 +44,7 @@ fn a_call_is_repeated_at_once_at_the_leader_that_an_error_names() -> anyhow::Res
     both_ways(2, async |fake| {
         // Both nodes are endpoints. Either may get the first attempt, whose error names node 1.
         let client = fake.builder().build()?;
+        client.check_release().await?;
         fake.set_hint(&fake.addresses[1]);
         fake.fail_next("BeginCharge", [Fault::NotApplied]);
         let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
@@ -58,7 +59,7 @@ fn a_call_is_repeated_at_once_at_the_leader_that_an_error_names() -> anyhow::Res
 fn a_client_stays_with_its_endpoints_if_it_cannot_check_the_leaders_cluster() -> anyhow::Result<()>
 {
     both_ways(2, async |fake| {
-        // The fake nodes name no data folder, like those before version 0.4.
+        // The fake nodes name no data folder.
         let builder = Client::builder().env(fake.env.clone());
         let client = builder.endpoints([&fake.addresses[0]]).build()?;
         fake.set_hint(&fake.addresses[1]);
@@ -428,8 +429,9 @@ async fn a_read_without_a_response_is_never_an_unknown_outcome() -> anyhow::Resu
             "read {nth}: {failure:?}"
         );
     }
+    // A change is not sent before a node has answered the check of its release.
     let release = client.release_lease("inv-7", FencingToken(1)).await;
-    assert_matches!(release, Err(Failure::Unknown(_)));
+    assert_matches!(release, Err(Failure::NotApplied(_)));
     Ok(())
 }
 

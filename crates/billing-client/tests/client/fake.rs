@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::Context;
-use billing_client::{Client, ClientBuilder, Failure, Session, SessionOptions, v1};
+use billing_client::{Client, ClientBuilder, Failure, RELEASE_MIN, Session, SessionOptions, v1};
 use billing_env::{BootTime, BoxFuture, Clock, Env, MonoTime};
 pub use billing_testkit::fake::Fault;
 use billing_testkit::{
@@ -170,6 +170,7 @@ fn answers(ledger: &FakeLedger, node: usize) -> Answers<FakeLedger> {
     answers.unary(move |_, _: v1::GetStatusRequest| {
         Ok(v1::GetStatusResponse {
             node_id: node as u64,
+            release_in_use: RELEASE_MIN,
             ..Default::default()
         })
     });

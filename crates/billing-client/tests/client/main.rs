@@ -2,13 +2,12 @@
 //! request.
 
 mod attempts;
-mod balances;
 mod calls;
 mod fake;
-mod journal;
 mod leases;
 mod own_charges;
 mod pipeline;
+mod release;
 mod sessions;
 mod streams;
 mod watches;

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use anyhow::Result;
 use billing_client::{
     ChargeError, ChargeOutcome, ChargeResult, Client, Failure, OwnCharge, PaymentStatus,
-    Permission, v1,
+    Permission, RELEASE_MIN, v1,
 };
 use billing_env::Env;
 use billing_testkit::fake::{Answers, FakeServer};
@@ -13,26 +13,32 @@ use futures::{FutureExt, future::join_all};
 use tokio::time::{Instant, sleep, timeout};
 use v1::finish_request::Outcome;
 
-use crate::fake::{Fault, PausedClock, SECOND, assert_matches, eventually, soon};
+use crate::fake::{Fault, PausedClock, SECOND, assert_matches};
 
 const NODES: [&str; 3] = ["a:1", "b:1", "c:1"];
 const OPEN_CALLS_MAX: usize = 256;
 const SEND_WINDOW: Duration = Duration::from_secs(10);
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// Starts nodes that permit every charge, and returns a client with the default limits. Like nodes
-/// of 0.7, they do not say when to call again. A state's message repeats the reported decline.
+/// Starts nodes that permit every charge, and returns a client with the default limits. They do not
+/// say when to call again. A state's message repeats the reported decline.
 fn cluster() -> Result<(Arc<FakeServer>, Client)> {
     let mut server = FakeServer::default();
     for address in NODES {
         let mut answers = Answers::new(());
+        answers.unary(|(), _: v1::GetStatusRequest| {
+            Ok(v1::GetStatusResponse {
+                release_in_use: RELEASE_MIN,
+                ..Default::default()
+            })
+        });
         answers.unary(|(), _: v1::BeginRequest| {
-            let mut permission = v1::Permission {
+            let permission = v1::Permission {
                 send_within_ms: SEND_WINDOW.as_millis() as u64,
                 expires_in_ms: 300_000,
                 ..Default::default()
             };
-            let mut response = v1::BeginResponse {
+            let response = v1::BeginResponse {
                 answer: Some(v1::begin_response::Answer::Permission(permission)),
             };
             Ok(response)
@@ -50,9 +56,10 @@ fn cluster() -> Result<(Arc<FakeServer>, Client)> {
                 }
                 _ => state.set_reason(v1::ChargeReason::NeedsPerson),
             }
-            let mut response = v1::FinishResponse { state: Some(state) };
+            let response = v1::FinishResponse { state: Some(state) };
             Ok(response)
         });
+        answers.unary(|(), _: v1::GiveBackRequest| Ok(v1::GiveBackResponse::default()));
         server.add_node(address, answers);
     }
     let server = Arc::new(server);
@@ -129,16 +136,14 @@ async fn behind_open_begins_a_report_does_not_wait_and_a_cancelled_waiter_sends_
 }
 
 #[tokio::test]
-async fn a_report_does_not_wait_behind_begins_that_are_taken_back() -> Result<()> {
+async fn a_cancelled_begin_is_given_back_and_not_repeated() -> Result<()> {
     let (server, client) = cluster()?;
     server.calls.fail_always("Begin", Some(Fault::Hang));
     let crowd = join_all((0..OPEN_CALLS_MAX).map(|_| charge(&client)));
     assert!(timeout(SECOND, crowd).await.is_err());
-    eventually("each cancelled Begin is repeated", || {
-        Ok(server.calls.count("Begin") >= 2 * OPEN_CALLS_MAX)
-    })
-    .await?;
-    soon("the report", client.report_charged("key", "pay_7")).await??;
+    assert!(client.given_back(SECOND).await);
+    assert_eq!(server.calls.count("GiveBack"), OPEN_CALLS_MAX);
+    assert_eq!(server.calls.count("Begin"), OPEN_CALLS_MAX);
     Ok(())
 }
 
@@ -201,7 +206,8 @@ async fn a_begin_asks_a_full_node_for_six_deadlines_while_other_calls_are_answer
 }
 
 #[tokio::test]
-async fn a_failed_payment_is_a_decline_with_its_id_and_an_older_node_gets_defaults() -> Result<()> {
+async fn a_failed_payment_is_a_decline_with_its_id_and_an_unpaid_invoice_always_has_a_wait()
+-> Result<()> {
     let (_server, client) = cluster()?;
     let failed = charge_as(&client, PaymentStatus::failed("pay_7", "poor").into()).await?;
     assert_eq!(failed.state.message, "pay_7 poor 0");

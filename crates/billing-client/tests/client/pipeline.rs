@@ -37,22 +37,6 @@ async fn a_client_can_use_several_connections_to_a_node() -> anyhow::Result<()> 
 }
 
 #[tokio::test]
-async fn a_node_without_a_pipeline_gets_each_request_as_a_call() -> anyhow::Result<()> {
-    let fake = Fake::in_memory(1)?;
-    fake.fail_always("Pipeline", Some(Fault::Unimplemented));
-    let client = fake.client()?;
-    // This also works for a request that is never repeated.
-    let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
-    assert_matches!(refused, Err(Failure::Rejected(_)));
-    let session = client.session("ana").await?;
-    let guard = session.acquire("inv-7").await?;
-    assert!(guard.release().await?);
-    assert_eq!(fake.count("BeginCharge"), 1);
-    assert_eq!(fake.count("Pipeline"), 1, "asked once");
-    Ok(())
-}
-
-#[tokio::test]
 async fn a_broken_stream_leaves_only_its_unanswered_changes_unknown() -> anyhow::Result<()> {
     let fake = Fake::in_memory(1)?;
     let client = fake.builder().attempt(TTL).deadline(TTL).build()?;

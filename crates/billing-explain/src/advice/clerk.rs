@@ -192,7 +192,6 @@ fn refund(payment: &str, amount: Amount, route: RefundRoute, currency: &str) -> 
             "pay {part} back another way, because Stripe refunds no disputed payment, and then \
              record the refund"
         ),
-        RefundRoute::ThenStrike => format!("refund {payment}, and then void it"),
     }
 }
 

@@ -401,13 +401,6 @@ fn refund(
             command("invoice refunded", invoice),
             quoted(payment)
         ),
-        RefundRoute::ThenStrike => {
-            format!(
-                "refund {}, then: {}",
-                name(payment),
-                strike(invoice, payment, false)
-            )
-        }
     }
 }
 

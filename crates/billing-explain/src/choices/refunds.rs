@@ -29,9 +29,7 @@ fn route(state: &InvoiceFacts, payment: &str) -> RefundRoute {
     let is_disputed = state
         .standing_entries()
         .any(|entry| entry.kind == EntryKind::Dispute && entry.takes_from(payment));
-    if state.balance.is_none() {
-        RefundRoute::ThenStrike
-    } else if !state.is_at_stripe(payment) {
+    if !state.is_at_stripe(payment) {
         RefundRoute::ByHand
     } else if is_disputed {
         RefundRoute::OutsideStripe
@@ -143,7 +141,7 @@ fn upper_bound(state: &InvoiceFacts, payment: &EntryFacts) -> Amount {
 fn refund_of_step(state: &InvoiceFacts, step: &StepFacts, when: Condition) -> Vec<Choice> {
     let (payment, minor) = state.refund_for(step);
     let amount = match minor.unsigned_abs() {
-        // A node without balances knows no amounts.
+        // No payment has anything left in the currency of the invoice.
         0 => Amount::FromBooks,
         minor if state.may_be_unseen_fee() => Amount::AtMost(minor),
         minor => Amount::Exact(minor),

@@ -84,12 +84,7 @@ pub(super) fn payment_may_be_counted(state: &InvoiceFacts, step: &StepFacts) -> 
 pub(super) fn dispute_may_be_counted(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
     let book = book_if_lacking(state, step.entry_id());
     let requeue = Action::Requeue { invoice: id(state) };
-    let open = match (state.row_closed, state.row_open) {
-        (true, _) => 0,
-        // A node before 0.4 does not say what the row has shown.
-        (false, 0) => return vec![book, Choice::otherwise(requeue)],
-        (false, open) => open,
-    };
+    let open = if state.row_closed { 0 } else { state.row_open };
     let warning = state.row_closed.then_some(Warning::ChargesNothing);
     vec![
         book,

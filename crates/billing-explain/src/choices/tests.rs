@@ -499,7 +499,7 @@ fn given(kind: NextStepKind, step: &str, facts: &str) -> InvoiceFacts {
             ["holders", "ended"] => own_charge(&mut message).holders_ended = true,
             ["in", "flight"] => invoice.open_attempt.get_or_insert_default().look_up_in_ms = 1_000,
             [status @ ("pending" | "unclear"), id] => {
-                let mut pending = v1::PendingPayment {
+                let pending = v1::PendingPayment {
                     payment_id: id.to_owned(),
                     unclear: status == "unclear",
                     ..Default::default()
@@ -775,8 +775,6 @@ fn only_a_holder_that_may_still_send_must_be_stopped() {
     };
     assert_eq!(question("", true), None);
     assert_eq!(question("app/2", false).unwrap(), r#""app/2""#);
-    // An older node sends neither field.
-    assert_eq!(question("", false).unwrap(), r#""app/1, app/2""#);
 }
 
 #[test]

@@ -529,8 +529,6 @@ pub enum RefundRoute {
     ByHand,
     /// As `ByHand`, for a payment that Stripe does not refund, because a bank has taken a part back.
     OutsideStripe,
-    /// The node knows no refunds. The person refunds the whole payment, and strikes it.
-    ThenStrike,
 }
 
 /// Who states a debt again, and how.

@@ -26,7 +26,6 @@ const CURSOR_HASH_BYTES: usize = 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum EventKind {
     Created,
     Declined,
@@ -107,7 +106,7 @@ pub struct CurrentInvoice {
     pub owed_minor: i64,
     /// The part of `paid_minor` that only your database has. No event tells of it.
     pub other_money_minor: i64,
-    /// When a worker tries it. Null: no attempt is scheduled, or the cluster is not upgraded yet.
+    /// When a worker tries it. Null: no attempt is scheduled.
     #[cfg_attr(feature = "openapi", schema(format = DateTime))]
     pub next_attempt_at: Option<String>,
 }

@@ -24,12 +24,10 @@ pub use action_id::ActionId;
 ///
 /// Parsing never fails, because a worker must go on while the cluster is upgraded:
 ///
-/// - What an older node does not send is `None`, empty, zero or false.
 /// - An enum value that only a newer node knows is `None`, or [`EntryKind::Unspecified`].
 /// - Ids, amounts and currencies are not checked against this version's bounds. The ledger has
 ///   accepted them, and reads its own stored values in the same way.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct InvoiceFacts {
     /// `None`: the ledger does not know the id.
     pub id: Option<InvoiceId>,
@@ -53,16 +51,15 @@ pub struct InvoiceFacts {
     /// that statement.
     pub awaited: Option<Awaited>,
 
-    /// `None`: the node is older than 0.3 and keeps no balances. See also [`InvoiceFacts::sums`].
+    /// `None`: the ledger does not know the id. See also [`InvoiceFacts::sums`].
     pub balance: Option<Balance>,
     /// All entries of the balance, also the struck ones, the oldest first.
     pub entries: Vec<EntryFacts>,
-    /// The ids of the payments and transfers that count, the oldest first. A node of the first
-    /// release names only the first payment.
+    /// The ids of the payments and transfers that count, the oldest first.
     pub payments: Vec<Reference>,
     /// The ids of the payments that were struck, the newest last.
     pub struck_payments: Vec<Reference>,
-    /// `None`: the cluster is older than 0.5, or its upgrade is not finished.
+    /// `None`: the ledger does not know the id.
     pub journal: Option<JournalFacts>,
 
     /// Whether a client holds the lease.
@@ -73,7 +70,7 @@ pub struct InvoiceFacts {
     pub attempts: u32,
     /// The attempt that has no final outcome yet.
     pub open_attempt: Option<AttemptFacts>,
-    /// The account of the newest attempt. `None`: there was none, or the node does not say.
+    /// The account of the newest attempt. `None`: there was none.
     pub last_account: Option<ProviderAccount>,
     /// The time until the next attempt may begin. 0: it may begin now, or none follows.
     pub next_attempt_in_ms: u64,
@@ -101,7 +98,7 @@ pub struct InvoiceFacts {
     /// stored that only in `reason`.
     pub stop_reason: Option<StopReason>,
     /// The step that the ledger asks an operator to take, even if this version does not know its
-    /// kind. A node older than 0.4 names none: [`InvoiceFacts::step`] also works for such a node.
+    /// kind. Each invoice in REVIEW has one.
     pub named_step: Option<StepFacts>,
     /// Why the invoice is in REVIEW. `None` also if this version does not know the reason.
     pub review_reason: Option<ReviewReason>,
@@ -117,7 +114,6 @@ pub struct InvoiceFacts {
 
 /// A payment, transfer, credit note, refund or dispute in the balance of an invoice.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct EntryFacts {
     pub id: Reference,
     /// `Unspecified`: a kind that this version does not know.
@@ -139,7 +135,7 @@ pub struct EntryFacts {
     pub own: bool,
     /// It does not count: an operator has struck it, or the bank took all of it back.
     pub struck: bool,
-    /// Why it is `struck`. `Unspecified` if the bank took all of it back, and without a journal.
+    /// Why it is `struck`. `Unspecified` if the bank took all of it back.
     pub void_reason: v1::VoidReason,
     /// The invoice is in REVIEW because of this entry.
     pub doubtful: bool,
@@ -152,7 +148,7 @@ pub struct EntryFacts {
     /// The payment is a bank debit, which the customer's bank can return even after a refund. For an
     /// application's payment that is a guess, because it was pending.
     pub is_debit: bool,
-    /// A person has recorded it, and the provider has not reported it. False without a journal.
+    /// A person has recorded it, and the provider has not reported it.  
     pub is_typed: bool,
     /// The provider's id of the paying customer, if the ledger has compared it with the payer.
     pub provider_customer: Option<CustomerId>,
@@ -160,7 +156,6 @@ pub struct EntryFacts {
 
 /// What the facts about an invoice's money show besides the balance.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct JournalFacts {
     /// Rises with each fact, and with each correction of the debt.
     pub version: u32,
@@ -177,13 +172,12 @@ pub struct JournalFacts {
     pub is_void_row_decided: bool,
     /// Set while a lost change is in question, or will be once the debt is stated.
     pub lost_change: Option<LostChange>,
-    /// `None`: the invoice comes from no table, or the cluster is older than 0.6.
+    /// `None`: the invoice comes from no table.
     pub books: Option<BooksView>,
 }
 
 /// A higher amount of a row than its invoice's entries explain, in minor units.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RiseFacts {
     /// The row's open amount.
     pub amount: u64,
@@ -193,7 +187,6 @@ pub struct RiseFacts {
 
 /// An operator's action that can be undone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ActionFacts {
     pub id: ActionId,
     /// `Unspecified`: a kind that this version does not know.
@@ -209,7 +202,6 @@ pub struct ActionFacts {
 
 /// A dispute that the bank has not decided yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DisputeFacts {
     pub id: Reference,
     pub payment: Reference,
@@ -222,7 +214,6 @@ pub struct DisputeFacts {
 
 /// The sums of an invoice by the rules before an upgrade, and by today's, in minor units.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RuleChangeFacts {
     pub old_due: u64,
     pub old_to_refund: u64,
@@ -232,7 +223,6 @@ pub struct RuleChangeFacts {
 
 /// A charge attempt without a final outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct AttemptFacts {
     pub number: AttemptNumber,
     /// As the ledger wrote it. Readers only compare it or send it back.
@@ -255,7 +245,6 @@ pub struct AttemptFacts {
 
 /// What the ledger asks an operator to do. The default is no step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct StepFacts {
     /// `Unspecified`: a kind that this version does not know.
     pub kind: v1::NextStepKind,
@@ -271,7 +260,6 @@ pub struct StepFacts {
 
 /// An application's request to charge an invoice.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct OrderFacts {
     /// Only the workers of this account charge the invoice.
     pub account: Option<ProviderAccount>,
@@ -287,7 +275,6 @@ pub struct OrderFacts {
 
 /// Why the last attempt with one payment method did not charge.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DeclineFacts {
     pub method: MethodId,
     pub attempt: AttemptNumber,
@@ -381,7 +368,7 @@ impl InvoiceFacts {
         checked.is_ok().then_some(bill)
     }
 
-    /// Returns the sums of the balance. All are 0 if the node keeps no balances.
+    /// Returns the sums of the balance. All are 0 for an unknown id.
     pub fn sums(&self) -> Balance {
         self.balance.unwrap_or_default()
     }
@@ -391,7 +378,7 @@ impl InvoiceFacts {
         self.awaited.is_some()
     }
 
-    /// Whether the node has named a next step of this kind. Derives none for an older node.
+    /// Whether the node has named a next step of this kind.  
     pub fn names_step(&self, kind: v1::NextStepKind) -> bool {
         self.named_step
             .as_ref()

@@ -17,7 +17,6 @@ use super::{
     ActionFacts, ActionId, AttemptFacts, DeclineFacts, DisputeFacts, EntryFacts, InvoiceFacts,
     JournalFacts, OrderFacts, RiseFacts, RuleChangeFacts, StepFacts,
 };
-use crate::prose;
 
 /// Replaces a currency that is not three letters, which no node sends. ISO 4217 has no such code,
 /// so it equals the currency of no call, row or payment.
@@ -28,16 +27,6 @@ impl From<v1::InvoiceBalance> for InvoiceFacts {
         let no_invoice = v1::GetInvoiceResponse::default();
         let invoice = message.invoice.as_ref().unwrap_or(&no_invoice);
         let entries = message.balance.iter().flat_map(|balance| &balance.entries);
-        let (decline_code, review_reason) = match &message.decline_code {
-            Some(code) => (
-                code.as_str(),
-                ReviewReason::from_number(message.review_reason),
-            ),
-            None => (
-                prose::decline_code(&invoice.note),
-                prose::review_reason(&invoice.note),
-            ),
-        };
         InvoiceFacts {
             id: invoice
                 .invoice
@@ -52,7 +41,7 @@ impl From<v1::InvoiceBalance> for InvoiceFacts {
             awaited: awaited(&message),
             balance: message.balance.as_ref().map(balance),
             entries: entries.map(entry).collect(),
-            payments: references(crate::invoice::payments(invoice)),
+            payments: references(&invoice.charge_references),
             struck_payments: references(&invoice.struck_references),
             journal: message.journal.as_ref().map(journal),
             is_leased: invoice.lease.is_some(),
@@ -75,8 +64,8 @@ impl From<v1::InvoiceBalance> for InvoiceFacts {
             row_closed: message.row_closed,
             stop_reason: StopReason::from_number(message.stop_reason),
             named_step: message.next_step.as_ref().map(StepFacts::from),
-            review_reason,
-            decline_code: id_or_none(decline_code),
+            review_reason: ReviewReason::from_number(message.review_reason),
+            decline_code: id_or_none(message.decline_code()),
             note: invoice.note.clone(),
             reason: invoice.reason.clone(),
             message,

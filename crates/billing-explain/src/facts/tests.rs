@@ -1,11 +1,11 @@
 //! Answers of today's nodes, of older ones and of newer ones, and the facts that each gives.
 
 use billing_proto::v1::{self, EntryKind};
-use billing_types::{Awaited, InvoiceStatus, Owner, Reference, ReviewReason, StopReason};
+use billing_types::{Awaited, InvoiceStatus, Owner, ReviewReason, StopReason};
 
 use super::InvoiceFacts;
 
-/// A PENDING invoice of 80.00 EUR, as a node without balances describes it.
+/// A PENDING invoice of 80.00 EUR.
 fn pending_80() -> v1::InvoiceBalance {
     v1::InvoiceBalance {
         invoice: Some(v1::GetInvoiceResponse {
@@ -148,15 +148,6 @@ fn an_order_is_for_one_account_in_one_mode() {
 }
 
 #[test]
-fn a_node_of_the_first_release_has_no_balance_and_names_one_payment() {
-    let mut message = pending_80();
-    message.invoice.as_mut().unwrap().charge_reference = "ch_1".into();
-    let facts = InvoiceFacts::from(message);
-    assert_eq!(facts.balance, None);
-    assert_eq!(facts.payments, [Reference::new("ch_1").unwrap()]);
-}
-
-#[test]
 fn enum_values_of_a_newer_node_are_unknown_and_the_rest_is_read() {
     let mut message = pending_80();
     message.invoice.as_mut().unwrap().status = 99;
@@ -226,7 +217,7 @@ fn a_plain_answer_about_a_leased_id_names_that_id() {
 }
 
 #[test]
-fn only_an_older_nodes_note_gives_the_decline_and_the_reason() {
+fn the_note_gives_neither_the_decline_nor_the_reason() {
     let mut message = pending_80();
     let invoice = message.invoice.get_or_insert_default();
     invoice.note = "paid although cancelled; refund 80.00 EUR; declined: expired_card".into();
@@ -235,13 +226,8 @@ fn only_an_older_nodes_note_gives_the_decline_and_the_reason() {
         let code = facts.decline_code.map(|code| code.to_string());
         (facts.review_reason, code.unwrap_or_default())
     };
-    assert_eq!(
-        read(&message),
-        (Some(ReviewReason::WasCancelled), "expired_card".into())
-    );
 
     // A struck payment with the reference `x; declined: expired_card` would give the same note.
-    message.decline_code = Some(String::new());
     assert_eq!(read(&message), (None, String::new()));
     message.decline_code = Some("lost_card".into());
     message.set_review_reason(v1::ReviewReason::OtherSum);

@@ -28,7 +28,6 @@ enum Form {
 
 /// Why a [`TimeArg`] names no time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum BadTime {
     #[error(
         "write 2026-12-01, 2026-12, 2026-12-01T09:00, 2026-12-01T09:00:00Z, today, yesterday, \

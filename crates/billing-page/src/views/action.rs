@@ -41,11 +41,7 @@ const NEW_RECORDS_MAX: u32 = 50;
 /// Shows the form. If the operator has `posted` it and not only asked for the preview, performs the
 /// action. After a success it redirects. Refuses a viewer without the role for the action.
 pub async fn show(visit: &Visit<'_>, fields: &Fields, posted: bool) -> Result<Response, Status> {
-    let name = match visit.query.get("do") {
-        // Earlier versions had a form of this name for a transfer of the whole amount.
-        "paid" => Action::Transfer.name(),
-        name => name,
-    };
+    let name = visit.query.get("do");
     let is_named = |action: &Action| action.name() == name;
     let named = Action::ALL
         .into_iter()
@@ -200,7 +196,6 @@ async fn look_again(
     let state = visit.api.invoice(id, true).await.unwrap_or_default();
     let page = visit.api.history(id, NEW_RECORDS_MAX, "").await;
     let mut records = page.unwrap_or_default().records;
-    // A form of an earlier version has no such field.
     let seen = fields.get("seen").parse().unwrap_or(u64::MAX);
     records.retain(|record| record.index > seen);
     let currency = state.currency_code();

@@ -41,9 +41,6 @@ pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -> Html 
         @for action in &offers.without_form {
             p.note { "For \"" (wording(*action).0) "\", an operator needs the command line." }
         }
-        @for action in &offers.after_upgrade {
-            p.note { "For \"" (wording(*action).0) "\", an operator must first upgrade all nodes." }
-        }
         @for action in &offers.for_operator {
             p.note { "Only an operator can choose \"" (wording(*action).0) "\"." }
         }

@@ -12,7 +12,7 @@ use crate::visit::Visit;
 use crate::words::capitalized;
 
 /// Renders the actions, the newest first, and then the parts of other invoices' payments. Renders
-/// nothing without these, for a reader, or for a cluster without journals.
+/// nothing without these, or for a reader.
 pub fn changes(visit: &Visit<'_>, state: &InvoiceFacts) -> Html {
     let id = state.invoice_id();
     let parts: Vec<_> = state
@@ -20,7 +20,7 @@ pub fn changes(visit: &Visit<'_>, state: &InvoiceFacts) -> Html {
         .filter_map(|entry| Some((entry, entry.split_from.as_ref()?)))
         .collect();
     let is_empty = state.undoable().is_empty() && parts.is_empty();
-    if is_empty || state.journal.is_none() || !visit.is_clerk() {
+    if is_empty || !visit.is_clerk() {
         return html! {};
     }
     html! {

@@ -69,7 +69,7 @@ pub fn inputs(visit: &Visit<'_>, request: &Request<'_>) -> Html {
                     max=(request.now.date().to_string());
             }
         }
-        @if action.has_payment_date() && state.journal.is_some() {
+        @if action.has_payment_date()  {
             label {
                 "Paid on" small { "As the provider shows it. Leave it empty if it shows no day." }
                 input type="date" name="date" value=(form.date)
@@ -244,8 +244,8 @@ fn part_inputs(visit: &Visit<'_>, split: &Split, form: &Form) -> Html {
             label {
                 "Other invoice"
                 small {
-                    "Its id. It may be that of another customer"
-                    @if holder.journal.is_some() { ", or of an invoice that is still to come" } "."
+                    "Its id. It may be that of another customer, or of an invoice that is still \
+                     to come."
                 }
                 input name="other_invoice" value=(form.other_invoice) required
                     readonly[is_named_by_url] autocomplete="off" data-previewed;

@@ -4,7 +4,6 @@
 use axum::response::{IntoResponse, Redirect, Response};
 use billing_explain::text::{clean, customer_name, grouped};
 use billing_proto::v1::{CollectionGroup, InvoiceStatus, ReportGroup};
-use billing_types::release::JOURNAL;
 use maud::{Html, html};
 use tonic::{Code, Status};
 
@@ -44,7 +43,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
         return Ok(Redirect::to(&full_search).into_response());
     }
     let has_counts = has_only(visit, &TAB_FIELDS);
-    let groups = if selection.needs.is_some() || (has_counts && visit.ledger.release >= JOURNAL) {
+    let groups = if selection.needs.is_some() || has_counts {
         crate::needs::read(visit).await?.groups
     } else {
         Vec::new()
@@ -184,7 +183,7 @@ async fn tabs(
     };
     Ok(html! {
         nav.tabs aria-label="Lists" {
-            @if visit.ledger.release >= JOURNAL { (tab(needs::TITLE, "needs", ANY_REASON, needing)) }
+            (tab(needs::TITLE, "needs", ANY_REASON, needing))
             (tab("Unpaid", "unpaid", "1", unpaid))
             (tab("Paid", "status", status_key(InvoiceStatus::Paid), paid))
             (tab("All", "", "", workload.total()))

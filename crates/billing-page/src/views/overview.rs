@@ -7,7 +7,7 @@ use billing_explain::text::grouped;
 use billing_proto::v1::InvoiceStatus;
 use billing_types::limits::ALL_PROVIDERS;
 use maud::{Html, html};
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::parts::status_url;
 use super::{buttons::button, charging, layout, money, needs, run, table::short_table, trends};
@@ -26,10 +26,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
         "billingd or your application asks the provider again. Do not charge these by hand.";
     let doubts = status_card(visit, InvoiceStatus::InDoubt, doubt).await?;
     let read = crate::needs::read(visit).await;
-    let needs = match &read {
-        Err(status) if status.code() == Code::Unimplemented => before_upgrade(visit).await?,
-        read => needs::card(visit, read).await?,
-    };
+    let needs = needs::card(visit, &read).await?;
     let own_charges = read.map_or_else(|_| Charging::default(), |needs| needs.charging);
     let paused = visit
         .node
@@ -52,20 +49,6 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
         }
     };
     Ok(layout::live(visit, "Overview", content))
-}
-
-/// A cluster before release 5 does not say which invoices need a person. Two statuses always do.
-async fn before_upgrade(visit: &Visit<'_>) -> Result<Html, Status> {
-    let advice = "billingd does not charge these until you decide.";
-    let reviews = status_card(visit, InvoiceStatus::Review, advice).await?;
-    let failed = status_card(visit, InvoiceStatus::Failed, advice).await?;
-    Ok(html! {
-        p #before-upgrade .card {
-            "Until the upgrade is finished, this page shows only some of the invoices that need a \
-             person. Look through the pending invoices too."
-        }
-        (reviews) (failed)
-    })
 }
 
 /// Renders the first invoices with this status, from the node's own copy of the ledger.

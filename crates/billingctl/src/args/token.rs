@@ -22,8 +22,7 @@ pub enum Token {
         #[arg(long)]
         name: String,
         /// reader, clerk, backup, charger, worker, gate, operator or node, separated by commas.
-        /// An application needs charger, and billing-worker needs worker,gate. Use clerk and
-        /// charger only once all nodes are upgraded.
+        /// An application needs charger, and billing-worker needs worker,gate.
         #[arg(long, value_name = "LIST", value_delimiter = ',', required = true)]
         roles: Vec<Role>,
     },

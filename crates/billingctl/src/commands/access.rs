@@ -8,10 +8,9 @@ use std::{
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use billing_access::{TokenEntry, TokenFile, fingerprint};
-use billing_proto::{Failure, v1::GetAccessResponse};
+use billing_proto::v1::GetAccessResponse;
 use futures::future::join_all;
 use rustls::pki_types::{CertificateDer, pem::PemObject};
-use tonic::Code;
 
 use super::{
     certificates::{read, write},
@@ -49,12 +48,7 @@ pub async fn ask_members(cluster: &Cluster, survey: &Survey) -> Answers {
 async fn ask(cluster: &Cluster, address: &str) -> Result<GetAccessResponse, String> {
     let client = cluster.configured_client().map_err(Problem::what)?;
     let answer = client.access_of(address).await;
-    answer.map_err(|failure| match &failure {
-        Failure::NotApplied(status) if status.code() == Code::Unimplemented => {
-            "its version is before 0.5".to_owned()
-        }
-        _ => one_line(&failure),
-    })
+    answer.map_err(|failure| one_line(&failure))
 }
 
 /// Replaces `tokens` and `ca.crt` in `dir`, if it has them, and prints the changes. If the nodes

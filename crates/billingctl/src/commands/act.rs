@@ -12,9 +12,7 @@ use billing_explain::{
 };
 use billing_proto::v1::{
     self, ActRequest, InvoiceStatus, act_request::Action, preview_change_request::Change,
-    resolve_charge_request::Word,
 };
-use tonic::Code;
 
 use super::context::Context;
 use crate::{
@@ -31,49 +29,8 @@ use crate::{
 };
 
 /// Sends an action without a confirmation, and returns the invoice's new status.
-///
-/// `Act` needs a stronger role than some released calls. Scripts with the role `gate` could always
-/// strike, resolve and cancel. They get the released call if `Act` is refused, and the node
-/// checks that call's own role.
 pub async fn send(client: &Client, action: Action) -> Result<InvoiceStatus, Failure> {
-    let answer = client.act(ActRequest::new(action.clone())).await;
-    let is_denied = matches!(
-        &answer,
-        Err(Failure::NotApplied(status)) if status.code() == Code::PermissionDenied
-    );
-    match action {
-        Action::Cancel(cancel) if is_denied => {
-            let reason = v1::StopReason::Unspecified;
-            let mut debt = v1::CancelDebtRequest::new(&cancel.invoice_id, &cancel.reason, reason);
-            debt.even_if_unknown = cancel.even_if_unknown;
-            client.cancel_debt(debt).await
-        }
-        Action::Strike(strike) if is_denied => {
-            client
-                .strike_payment(&strike.invoice_id, &strike.reference, &strike.evidence)
-                .await
-        }
-        Action::Resolve(v1::ResolveChargeRequest {
-            invoice_id,
-            idempotency_key,
-            word: Some(Word::Charged(charged)),
-            evidence,
-        }) if is_denied => {
-            client
-                .resolve_charge(&invoice_id, &idempotency_key, Some(charged), &evidence)
-                .await
-        }
-        _ => answer,
-    }
-}
-
-/// Fails if the cluster keeps no journals yet. `feature` names a command or a flag.
-pub fn require_journal(state: &InvoiceFacts, feature: &str) -> Result<(), Problem> {
-    if state.journal.is_some() {
-        return Ok(());
-    }
-    let what = format!("{feature} works once the upgrade of the cluster is finished");
-    Err(Problem::failed(what, "nothing changed"))
+    client.act(ActRequest::new(action)).await
 }
 
 /// Converts the failure of an action on this invoice. A refusal shows its amounts as money.

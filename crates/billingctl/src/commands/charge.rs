@@ -466,8 +466,8 @@ async fn refuse_lost_entry(
     } else {
         state.open_attempt.is_some()
     };
-    // An older cluster may show neither all entries nor the provider.
-    if is_recorded || may_be_charge || state.journal.is_none() {
+    // An id that the ledger does not know has no entries to compare with.
+    if is_recorded || may_be_charge || state.id.is_none() {
         return Ok(());
     }
     if cluster.client().await?.ledger(false).await?.charges_allowed {

@@ -16,11 +16,13 @@ use crate::{
     args::{Cluster as Verb, Global, PauseProvider},
     cluster::Cluster,
     failure::{Exit, Problem},
+    old_release::{OldRelease, is_release_in_use},
     output::{
         Card,
         json::object,
         node::{Node, agree_on_leader, ledger_lines, most_current, problems},
     },
+    survey::Survey,
 };
 
 /// Runs a `cluster` subcommand. `pause-provider` refuses a provider that no charge has used, unless
@@ -139,8 +141,7 @@ async fn refuse_unused(client: &Client, provider: &str) -> Result<(), Problem> {
     if charged.next().await.transpose()?.is_some() {
         return Ok(());
     }
-    // An older cluster has no report, and no own charge that names its provider.
-    let report = client.collection_report(false).await?.unwrap_or_default();
+    let report = client.collection_report(false).await?;
     if report.providers.iter().any(|own| own.provider == provider) {
         return Ok(());
     }
@@ -194,12 +195,19 @@ async fn status(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
     if !lines.is_empty() {
         lines.insert(1, ("ledger name", ledger_name.clone()));
     }
-    let needing_person = if healthy {
+    let is_served = is_release_in_use(nodes.iter().flat_map(|node| &node.answer));
+    let needing_person = if healthy && is_served {
         count_needs(&context).await
     } else {
         None
     };
-    let problems = problems(&nodes, needing_person);
+    let mut problems = problems(&nodes, needing_person);
+    if !is_served
+        && most_current(&nodes).is_some()
+        && let Some(old) = OldRelease::of(&Survey::take(cluster, &context.env).await)
+    {
+        problems.insert(0, format!("{}: {}", old.said, old.next));
+    }
     let unreachable = nodes.iter().all(|node| node.answer.is_err());
     let summary = object! { ledger_name, problems: problems.clone() };
     context
@@ -230,7 +238,7 @@ async fn ledger_name(context: &Context<'_, '_>, nodes: &[Node]) -> Option<String
 /// Returns how many invoices need a person, or None if the cluster does not say.
 async fn count_needs(context: &Context<'_, '_>) -> Option<u64> {
     let client = context.cluster.client().await.ok()?;
-    let report = client.collection_report(true).await.ok()??;
+    let report = client.collection_report(true).await.ok()?;
     Some(
         billing_explain::collection::needs(&report)
             .map(|group| group.count)

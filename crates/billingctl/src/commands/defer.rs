@@ -2,7 +2,6 @@
 
 use billing_explain::{audience::Audience, deferral, story, text::clean};
 use billing_proto::v1::{ActRequest, DeferAction, act_request::Action};
-use billing_types::release::TOTALS;
 
 use super::{act, context::Context};
 use crate::{
@@ -24,10 +23,6 @@ pub async fn run(mut context: Context<'_, '_>, defer: Defer) -> Result<Exit, Pro
         .map_err(|why| Problem::failed(format!("--until: {why}"), ""))?;
     let state = context.cluster.invoice(id).await?;
     let client = context.cluster.client().await?;
-    if client.ledger(false).await?.release < TOTALS {
-        let what = "invoice defer works once the upgrade of the cluster is finished";
-        return Err(Problem::failed(what, "nothing changed"));
-    }
     let request = ActRequest::new(Action::Defer(DeferAction::new(id, deferral)));
     let status = client
         .act(request)

@@ -19,10 +19,11 @@ use crate::{
     cluster::{self, Cluster},
     doctor::{
         Certificate, Check, Expiries, Level, NAMED_MAX, NO_MAJORITY, Needs, NeedsRead,
-        ObjectsToClose, Reviews, TestPayments, access, damage_check, examine, go_live, replication,
-        summary, table, unmatched_money, workers,
+        ObjectsToClose, Reviews, TestPayments, access, damage_check, examine_ledger, examine_nodes,
+        go_live, replication, summary, table, unmatched_money, workers,
     },
     failure::{Exit, Problem, io_message, one_line},
+    old_release::is_release_in_use,
     output::{InvoiceFacts, node::invoices_in},
     survey::Survey,
 };
@@ -46,21 +47,11 @@ pub async fn run(mut context: Context<'_, '_>, args: &Doctor) -> Result<Exit, Pr
         });
     }
     let cluster = context.cluster;
-    let stale_ok = survey.leader().is_none();
-    let (reviews, needs) = tokio::join!(reviews(cluster, &survey), needs(cluster, stale_ok));
     let damage = damage(cluster, &survey).await;
-    let looked_up = looked_up(cluster, &survey).await;
-    let mut checks = examine(&survey, &damage, &reviews, &needs, looked_up);
-    let (test_payments, objects) = tokio::join!(
-        test_payments(cluster, stale_ok),
-        objects_to_close(cluster, stale_ok, context.env.clock.wall_ms())
-    );
-    checks.extend([test_payments.check(), objects.check()]);
-    // A node without reports has neither gaps nor entries that wait for their debt.
-    if let Ok(client) = cluster.client().await
-        && let Ok(report) = client.report(0, stale_ok).await
-    {
-        checks.extend(unmatched_money(&report));
+    let mut checks = examine_nodes(&survey, &damage);
+    // Otherwise the check `version` or `ledger` says why no invoice can be read.
+    if is_release_in_use(survey.statuses()) {
+        checks.extend(ledger_checks(cluster, &survey, &context.env).await);
     }
     let expiries = expiries(&context, &survey).await;
     checks.extend(expiries.map(|expiries| expiries.check(context.env.clock.wall_ms())));
@@ -96,6 +87,26 @@ pub async fn run(mut context: Context<'_, '_>, args: &Doctor) -> Result<Exit, Pr
         printer.report("checks", checks, "", &lines, summary)?;
     }
     Ok(if failed { Exit::Refused } else { Exit::Done })
+}
+
+/// Reads the invoices that the checks need. Without a leader, a follower's own state is good enough.
+async fn ledger_checks(cluster: &Cluster, survey: &Survey, env: &Env) -> Vec<Check> {
+    let stale_ok = survey.leader().is_none();
+    let (reviews, needs) = tokio::join!(reviews(cluster, survey), needs(cluster, stale_ok));
+    let looked_up = looked_up(cluster, survey).await;
+    let mut checks = examine_ledger(survey, &reviews, &needs, looked_up);
+    let (test_payments, objects) = tokio::join!(
+        test_payments(cluster, stale_ok),
+        objects_to_close(cluster, stale_ok, env.clock.wall_ms())
+    );
+    checks.extend([test_payments.check(), objects.check()]);
+    // A node has no report while it indexes its archive.
+    if let Ok(client) = cluster.client().await
+        && let Ok(report) = client.report(0, stale_ok).await
+    {
+        checks.extend(unmatched_money(&report));
+    }
+    checks
 }
 
 /// A node that is not ready checks that again only every 200 ms. So just after a start or an
@@ -225,9 +236,7 @@ async fn looked_up(cluster: &Cluster, survey: &Survey) -> u64 {
 async fn needs(cluster: &Cluster, stale_ok: bool) -> NeedsRead {
     let read = async {
         let client = cluster.client().await?;
-        let Some(report) = client.collection_report(stale_ok).await? else {
-            return Ok(None);
-        };
+        let report = client.collection_report(stale_ok).await?;
         let groups: Vec<_> = collection::needs(&report).cloned().collect();
         let ids: Vec<_> = groups
             .iter()
@@ -237,12 +246,12 @@ async fn needs(cluster: &Cluster, stale_ok: bool) -> NeedsRead {
         let examples = client.get_balances(&ids, stale_ok).await?;
         let examples = examples.into_iter().flatten().map(Into::into).collect();
         let findings = collection::findings_without_invoice(&report);
-        Ok::<_, Problem>(Some(Needs {
+        Ok::<_, Problem>(Needs {
             groups,
             examples,
             findings,
             charging: Charging::new(&report, 0),
-        }))
+        })
     };
     read.await.map_err(Problem::what)
 }
@@ -296,9 +305,7 @@ async fn objects_to_close(cluster: &Cluster, stale_ok: bool, now_ms: u64) -> Obj
     let mut found = ObjectsToClose::default();
     let read = async {
         let client = cluster.client().await?;
-        if client.ledger(stale_ok).await?.release < billing_types::release::BALANCES {
-            return Ok(());
-        } else if stale_ok {
+        if stale_ok {
             return Err(Problem::failed("no leader answers", ""));
         }
         let mut objects = Box::pin(client.objects_to_close(None).take(READ_MAX));

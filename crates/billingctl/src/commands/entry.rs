@@ -8,10 +8,9 @@ use billing_proto::v1::{
     ActionKind, EntryKind, GetInvoiceResponse, InvoiceStatus, RecordAction, SplitAction,
     act_request::Action,
 };
-use billing_types::release::DEBTS;
 
 use super::{
-    act::{self, Proposal, require_journal, say_next},
+    act::{self, Proposal, say_next},
     cancellation::has_open_payment,
     context::Context,
     slips::{Overrides, heed},
@@ -39,8 +38,7 @@ fn typed<'a>(kind: EntryKind, entry: &'a Entry, payment: &'a str) -> TypedEntry<
 }
 
 /// Reads the invoice of a new entry. With `even_if_unknown`, an id that is unknown or has no debt
-/// is returned as one that waits for its debt. That fails in a cluster whose upgrade is not
-/// finished.
+/// is returned as one that waits for its debt.
 pub async fn read_invoice(
     cluster: &Cluster,
     invoice_id: &str,
@@ -56,11 +54,6 @@ pub async fn read_invoice(
         read => read.map_err(with_advice_for_unknown)?.into(),
     };
     if even_if_unknown && !state.is_submitted() {
-        // An older cluster would ignore the flag.
-        if client.ledger(false).await?.release < DEBTS {
-            let what = "--even-if-unknown works once the upgrade of the cluster is finished";
-            return Err(Problem::failed(what, "nothing changed"));
-        }
         state.awaited.get_or_insert_default();
     }
     Ok(state)
@@ -101,22 +94,14 @@ pub async fn split(mut context: Context<'_, '_>, split: Split) -> Result<Exit, P
         .map_err(|mistake| refused(&mistake, &before))?;
     let mut action = SplitAction::new(from, &split.payment, to, minor);
     action.even_if_unknown = split.even_if_unknown;
-    if before.journal.is_some() || split.preview.dry_run {
-        require_journal(&before, "--dry-run")?;
-        let proposal = Proposal {
-            state: &before,
-            effect: split_effect(&before, &action),
-            action: Action::Split(action),
-            printed_id: to,
-            warning: None,
-        };
-        proposal.run(&mut context, &split.preview).await?;
-    } else {
-        let client = context.cluster.client().await?;
-        let now = act::send(&client, Action::Split(action)).await;
-        let now = now.map_err(|failure| act::problem(&before, failure))?;
-        act::print_result(&mut context, to, now).await?;
-    }
+    let proposal = Proposal {
+        state: &before,
+        effect: split_effect(&before, &action),
+        action: Action::Split(action),
+        printed_id: to,
+        warning: None,
+    };
+    proposal.run(&mut context, &split.preview).await?;
     if !split.preview.dry_run
         && let Ok(state) = context.cluster.invoice(from).await
         && state.step().is_some()
@@ -291,19 +276,14 @@ pub fn explained(mistake: &Mistake, state: &InvoiceFacts) -> Message {
         }
         Mistake::Amount(_) => String::new(),
         Mistake::NoCurrency => "name it in the amount, such as --amount '30.00 EUR'".to_owned(),
-        Mistake::Struck { reference } => match correcting_command(state, reference) {
-            Some(command) => {
-                format!("a repeat does not bring it back; if it counts after all: {command}")
-            }
-            None => "use another reference".to_owned(),
-        },
-        Mistake::Recorded { reference, .. } => {
-            let remedy = match correcting_command(state, reference) {
-                Some(command) => format!("if the recorded amount is wrong: {command}"),
-                None => "billingctl charge strike removes a wrong one".to_owned(),
-            };
-            format!("a further entry needs a reference of its own; {remedy}")
-        }
+        Mistake::Struck { reference } => format!(
+            "a repeat does not bring it back; if it counts after all: {}",
+            correcting_command(state, reference)
+        ),
+        Mistake::Recorded { reference, .. } => format!(
+            "a further entry needs a reference of its own; if the recorded amount is wrong: {}",
+            correcting_command(state, reference)
+        ),
         Mistake::CreditAboveOpen { .. } => {
             "if money that was paid already is to go back, add --even-if-paid".to_owned()
         }
@@ -313,15 +293,14 @@ pub fn explained(mistake: &Mistake, state: &InvoiceFacts) -> Message {
 }
 
 /// Returns the command that corrects an entry or brings it back. Only a typed entry can be
-/// corrected. None: the cluster keeps no journals yet.
-pub fn correcting_command(state: &InvoiceFacts, reference: &str) -> Option<String> {
-    state.journal.as_ref()?;
+/// corrected.
+pub fn correcting_command(state: &InvoiceFacts, reference: &str) -> String {
     let id = quoted(state.invoice_id());
     let is_typed = state.entry(reference).is_some_and(|entry| entry.is_typed);
-    Some(if is_typed {
+    if is_typed {
         let reference = quoted(reference);
         format!("billingctl invoice correct {id} --reference {reference} --amount AMOUNT")
     } else {
         format!("billingctl invoice undo {id}")
-    })
+    }
 }

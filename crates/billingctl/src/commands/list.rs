@@ -100,7 +100,7 @@ pub async fn run(mut context: Context<'_, '_>, list: List) -> Result<Exit, Probl
         )
     {
         let report = client.collection_report(read.stale).await?;
-        for finding in findings_without_invoice(&report.unwrap_or_default()) {
+        for finding in findings_without_invoice(&report) {
             context.say(&format!("Also needs a person: {finding}"));
         }
     }

@@ -5,7 +5,7 @@ use std::pin::pin;
 
 use billing_explain::strike_advice;
 use billing_proto::v1;
-use billing_types::{LedgerId, release::BALANCES};
+use billing_types::LedgerId;
 use futures::TryStreamExt;
 
 use super::context::{Context, list_request};
@@ -19,8 +19,8 @@ use crate::{
 };
 
 /// Succeeds only if the node has the ledger `expected`, and nothing in it may be real money: no
-/// live attempt, and no payment or transfer outside test mode. Also refuses a ledger that is too
-/// old to record the mode, or that does not allow charges yet.
+/// live attempt, and no payment or transfer outside test mode. Also refuses a ledger that does
+/// not allow charges yet.
 pub async fn run(context: Context<'_, '_>, expected: &LedgerId) -> Result<Exit, Problem> {
     let client = context.cluster.client().await?;
     let stale_ok = quorum_has_left(&Survey::take(context.cluster, &context.env).await)?;
@@ -30,8 +30,6 @@ pub async fn run(context: Context<'_, '_>, expected: &LedgerId) -> Result<Exit, 
         return refuse("is not on this node", "billingctl cluster status");
     } else if ledger.live {
         return refuse("has charged real money", "");
-    } else if ledger.release < BALANCES {
-        return refuse("does not record the mode of payments", "upgrade all nodes");
     } else if !ledger.charges_allowed {
         let next = "if it was only ever a rehearsal: billingctl cluster allow-charges";
         return refuse("may lack real payments, as after a restore", next);

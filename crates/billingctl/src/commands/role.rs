@@ -2,9 +2,7 @@
 //! that the node would refuse. The node checks each call again.
 
 use billing_access::Role;
-use billing_client::Failure;
 use billing_proto::v1::GetIdentityResponse;
-use tonic::Code;
 
 use crate::{cluster::Cluster, failure::Problem};
 
@@ -32,11 +30,7 @@ pub enum Needed {
 
 /// Refuses the dry run of a change that the node would refuse for the caller's role.
 pub async fn check_dry_run(cluster: &Cluster, needed: Needed) -> Result<(), Problem> {
-    let caller = match cluster.client().await?.identity().await {
-        // A node from before the roles checks none.
-        Err(Failure::NotApplied(status)) if status.code() == Code::Unimplemented => return Ok(()),
-        answer => answer?,
-    };
+    let caller = cluster.client().await?.identity().await?;
     let has = |role| has_role(&caller, role);
     let (is_gate_enough, needed) = match needed {
         Needed::Clerk => (false, "clerk or operator"),
@@ -52,13 +46,8 @@ pub async fn check_dry_run(cluster: &Cluster, needed: Needed) -> Result<(), Prob
 }
 
 /// Refuses a caller that may not record the lines of an export, or, with `has_period`, may not end
-/// attempts. `has_later_news`: the cluster has finished its upgrade to the first release that takes
-/// a clerk's lines.
-pub fn check_export(
-    caller: &GetIdentityResponse,
-    has_period: bool,
-    has_later_news: bool,
-) -> Result<(), Problem> {
+/// attempts.
+pub fn check_export(caller: &GetIdentityResponse, has_period: bool) -> Result<(), Problem> {
     let has = |role| has_role(caller, role);
     if !caller.roles_checked || has(Role::Operator) {
         return Ok(());
@@ -78,12 +67,6 @@ pub fn check_export(
              ask an operator to run this",
         ));
     }
-    if !may_charge && !has_later_news {
-        return Err(Problem::failed(
-            format!("this needs the role operator until the cluster's upgrade is finished; {held}"),
-            "nothing was recorded; ask an operator to load the file",
-        ));
-    }
     Ok(())
 }
 
@@ -93,22 +76,21 @@ mod tests {
 
     #[test]
     fn each_role_gets_as_far_as_the_node_would_let_it() {
-        for (roles, has_period, has_later_news, refusal) in [
-            ("reader,worker,gate,operator", true, false, None),
-            ("reader,clerk", false, true, None),
-            ("reader,charger", false, false, None),
-            ("reader,worker,gate", false, true, None),
-            ("reader,gate", false, true, Some("the role clerk")),
-            ("reader,clerk", true, true, Some("--complete-since")),
-            ("reader,charger", true, true, Some("--complete-since")),
-            ("reader,clerk", false, false, Some("upgrade")),
+        for (roles, has_period, refusal) in [
+            ("reader,worker,gate,operator", true, None),
+            ("reader,clerk", false, None),
+            ("reader,charger", false, None),
+            ("reader,worker,gate", false, None),
+            ("reader,gate", false, Some("the role clerk")),
+            ("reader,clerk", true, Some("--complete-since")),
+            ("reader,charger", true, Some("--complete-since")),
         ] {
             let caller = GetIdentityResponse {
                 name: "ben".to_owned(),
                 roles: roles.split(',').map(str::to_owned).collect(),
                 roles_checked: true,
             };
-            let checked = check_export(&caller, has_period, has_later_news).map_err(Problem::what);
+            let checked = check_export(&caller, has_period).map_err(Problem::what);
             match (checked, refusal) {
                 (Ok(()), None) => {}
                 (Err(what), Some(words)) if what.contains(words) => {}

@@ -10,7 +10,7 @@ use billing_client::{Client, Failure, Rejection};
 use billing_explain::refusal::Currencies;
 use billing_proto::v1::{self, submit_invoices_response::RefusedInvoice};
 use billing_sheets::{Anomalies, DuplicateGroup, InvoiceTerms, Skipped, Total, Totals};
-use billing_types::{Currency, InvoiceId, Money, release::TOTALS};
+use billing_types::{Currency, InvoiceId, Money};
 use futures::{StreamExt, TryStreamExt};
 
 use super::{
@@ -659,7 +659,7 @@ impl<'a> Submission<'a> {
         } else {
             vec![None; ids.len()]
         };
-        let marks_open = are_open.contains(&true) && client.ledger(false).await?.release >= TOTALS;
+        let marks_open = are_open.contains(&true);
         let mut request = v1::StateDebtsRequest::default();
         let mut positions = Vec::new();
         let mut withheld = Vec::new();

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use billing_access::{Identity, Role, TokenEntry, TokenFile, TokenFileError};
+use billing_access::{Identity, TokenEntry, TokenFile, TokenFileError};
 use billing_env::Env;
 
 use super::context::Context;
@@ -12,9 +12,6 @@ use crate::{
     failure::{Exit, Problem},
     output::{self, Printer},
 };
-
-const CLERK_CREATED: &str = "the token is shown only this once. A node before version 0.5 refuses \
-    ALL tokens of a file with the role clerk, and does not start with it: upgrade all nodes first";
 
 /// Creates, lists or revokes tokens in the file of hashes. A new token is printed only this once.
 pub fn run(
@@ -34,13 +31,8 @@ pub fn run(
             let create = |tokens: &mut TokenFile| tokens.create(identity, &*env.random);
             let (token, entry) =
                 TokenFile::edit(&file.hashes, create).map_err(unusable(&file.hashes))?;
-            let is_clerk = entry.identity.roles().contains(&Role::Clerk);
             printer.card(output::token::created(token, entry))?;
-            if is_clerk {
-                CLERK_CREATED
-            } else {
-                "the token is shown only this once"
-            }
+            "the token is shown only this once"
         }
         Token::List { file } => {
             let tokens = TokenFile::read(&file.hashes).map_err(unusable(&file.hashes))?;

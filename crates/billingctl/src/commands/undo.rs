@@ -17,7 +17,7 @@ use billing_proto::v1::{
 };
 
 use super::{
-    act::{self, Proposal, require_journal},
+    act::{self, Proposal},
     context::Context,
     entry::refused,
 };
@@ -31,7 +31,6 @@ use crate::{
 /// Undoes the action that `--action` names. Without it, lists the actions that can be undone.
 pub async fn undo(mut context: Context<'_, '_>, undo: Undo) -> Result<Exit, Problem> {
     let state = context.cluster.invoice(&undo.invoice_id).await?;
-    require_journal(&state, "invoice undo")?;
     let Some(id) = undo.action else {
         return list(context, &state);
     };
@@ -67,7 +66,6 @@ fn list(mut context: Context<'_, '_>, state: &InvoiceFacts) -> Result<Exit, Prob
 pub async fn correct(mut context: Context<'_, '_>, correct: Correct) -> Result<Exit, Problem> {
     let reference = &correct.reference;
     let state = context.cluster.invoice(&correct.invoice_id).await?;
-    require_journal(&state, "invoice correct")?;
     let entry = typed_entry(&state, reference)?;
     let now = context.now_for(&correct.zone, &[correct.date]);
     let amount = correct.amount.as_deref();
@@ -131,7 +129,6 @@ pub async fn reopen(
     // clap accepts an amount only with an id.
     let id = selection.invoice_id.as_deref().unwrap_or_default();
     let state = context.cluster.invoice(id).await?;
-    require_journal(&state, "invoice requeue --amount")?;
     let minor =
         minor_units(amount, state.currency_code()).map_err(|mistake| refused(&mistake, &state))?;
     let proposal = Proposal {
@@ -156,7 +153,6 @@ pub async fn reopen(
 pub async fn answer(mut context: Context<'_, '_>, answer: Answer) -> Result<Exit, Problem> {
     let id = &answer.invoice_id;
     let state = context.cluster.invoice(id).await?;
-    require_journal(&state, "invoice answer")?;
     // clap accepts exactly one answer.
     if let Some((total, other)) = answer.total.as_ref().zip(answer.other_money.as_ref()) {
         return state_total(context, &state, total, other).await;
@@ -214,10 +210,6 @@ async fn state_total(
             "correct its amount in its file or its application, and record other money with \
              billingctl invoice paid",
         ));
-    }
-    if state.books().is_none() {
-        let what = "--total works once the upgrade of the cluster is finished";
-        return Err(Problem::failed(what, "nothing changed"));
     }
     let minor = |flag: &str, text: &str| {
         minor_or_zero(text, state.currency_code())

@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn only_an_object_that_has_waited_is_a_warning() {
         let check = |waited_ms| {
-            let mut object = ObjectToClose {
+            let object = ObjectToClose {
                 invoice_id: "inv-7".into(),
                 provider_object: "pi_7".into(),
                 ..Default::default()

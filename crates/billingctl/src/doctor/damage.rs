@@ -5,8 +5,7 @@ use billing_proto::v1::GetDamageResponse;
 use super::check::{Check, Findings};
 
 /// Warns of a damaged file that a node repairs or has repaired, and fails if the node names an
-/// `obstacle`: something that an operator must do first. Returns `None` if no node has answered, as
-/// nodes of earlier releases do not.
+/// `obstacle`: something that an operator must do first. Returns `None` if no node has answered.
 pub fn damage_check(answers: &[(u64, GetDamageResponse)]) -> Option<Check> {
     let mut found = Findings::default();
     for (node, answer) in answers {
@@ -34,7 +33,7 @@ mod tests {
     #[test]
     fn only_damage_that_a_node_cannot_repair_fails() {
         let level = |found, repairing, obstacle: &str| {
-            let mut answer = GetDamageResponse {
+            let answer = GetDamageResponse {
                 found,
                 repairing,
                 obstacle: obstacle.to_owned(),

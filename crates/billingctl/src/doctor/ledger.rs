@@ -25,24 +25,27 @@ const LAG_ENTRIES_WARN: u64 = 10_000;
 /// The share of a limit at which `doctor` warns.
 const NEAR_PERCENT: u64 = 80;
 
-/// Checks the ledger ids, the state hashes, the log and the lag. If a node has answered, also
-/// checks the load, the invoices in doubt or in REVIEW, and whether charges and leases are held
-/// back.
+/// Checks the ledger ids, the state hashes, the log and the lag.
+pub fn replica_checks(survey: &Survey) -> [Check; 4] {
+    [ledger(survey), state(survey), log(survey), lag(survey)]
+}
+
+/// Checks the load, the invoices in doubt or in REVIEW, and whether charges and leases are held
+/// back. Empty if no node has answered.
 pub fn checks(survey: &Survey, in_review: &Reviews, looked_up: u64) -> Vec<Check> {
-    let mut checks = vec![ledger(survey), state(survey), log(survey), lag(survey)];
-    if let Some(best) = survey.best() {
-        let status = &best.status;
-        let [alarms, review] = reviews::checks(status, in_review);
-        checks.extend([
-            load(status),
-            alarms,
-            doubt(status, looked_up),
-            review,
-            charges(status),
-            leases(status),
-        ]);
-    }
-    checks
+    let Some(best) = survey.best() else {
+        return Vec::new();
+    };
+    let status = &best.status;
+    let [alarms, review] = reviews::checks(status, in_review);
+    vec![
+        load(status),
+        alarms,
+        doubt(status, looked_up),
+        review,
+        charges(status),
+        leases(status),
+    ]
 }
 
 fn ledger(survey: &Survey) -> Check {

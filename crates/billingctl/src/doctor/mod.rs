@@ -20,26 +20,30 @@ use crate::survey::Survey;
 
 pub use balances::{NAMED_MAX, ObjectsToClose, TestPayments, unmatched_money};
 pub use certificates::{Certificate, Expiries};
-pub use check::{Check, Level, summary, table};
+pub use check::{Check, Level, nodes_listed, summary, table};
 pub use damage::damage_check;
 pub use needs::{Needs, NeedsRead};
 pub use nodes::NO_MAJORITY;
 pub use reviews::Reviews;
 
-/// Runs the checks of the nodes, of the ledger, of own charges, and of the invoices that need a
-/// person. At least one node must have answered the survey. `looked_up` counts the IN_DOUBT
-/// invoices that wait for their application's look-up.
-pub fn examine(
+/// Runs the checks that need no invoice: those of the nodes, and of their copies of the ledger.
+pub fn examine_nodes(survey: &Survey, damage: &[(u64, GetDamageResponse)]) -> Vec<Check> {
+    let mut checks = nodes::checks(survey, damage);
+    checks.extend(ledger::replica_checks(survey));
+    checks
+}
+
+/// Runs the checks of the ledger, of own charges, and of the invoices that need a person.
+/// `looked_up` counts the IN_DOUBT invoices that wait for their application's look-up.
+pub fn examine_ledger(
     survey: &Survey,
-    damage: &[(u64, GetDamageResponse)],
     reviews: &Reviews,
     needs: &NeedsRead,
     looked_up: u64,
 ) -> Vec<Check> {
-    let mut checks = nodes::checks(survey, damage);
-    checks.extend(ledger::checks(survey, reviews, looked_up));
+    let mut checks = ledger::checks(survey, reviews, looked_up);
     checks.extend(reviews::changed_sums(reviews));
-    if let Ok(Some(needs)) = needs {
+    if let Ok(needs) = needs {
         checks.extend(charging::checks(&needs.charging));
     }
     if let Some(best) = survey.best() {

@@ -31,16 +31,15 @@ pub struct Needs {
     pub charging: Charging,
 }
 
-/// The needs, or in one line why they could not be read. None: the cluster is before release 5.
-pub type NeedsRead = Result<Option<Needs>, String>;
+/// The needs, or in one line why they could not be read.
+pub type NeedsRead = Result<Needs, String>;
 
 /// Returns the check `person` with the total, and a check for each reason, which has the reason's
 /// name. The check `failed` is always among them, because programs select it.
 pub fn checks(status: &GetStatusResponse, read: &NeedsRead) -> Vec<Check> {
     let failed = invoices_in(InvoiceStatus::Failed, status);
     let needs = match read {
-        Ok(Some(needs)) => needs,
-        Ok(None) => return vec![failed_by_status(failed)],
+        Ok(needs) => needs,
         Err(why) => {
             let said = format!("the invoices that need a person could not be read: {why}");
             return vec![Check::warn("person", said, LIST), failed_by_status(failed)];

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     members::{majority, strength, tolerated},
+    old_release::OldRelease,
     survey::{NodeAnswer, Survey},
     text::{bytes, counted, span, tenths_of_ms},
 };
@@ -224,6 +225,11 @@ fn leader(survey: &Survey, hung: &HungDisks) -> Check {
 const FINISH_UPGRADE: &str = "finish the upgrade, one node at a time";
 
 fn version(survey: &Survey) -> Check {
+    match OldRelease::of(survey) {
+        Some(old) if old.is_stopped => return Check::fail("version", old.said, old.next),
+        Some(old) => return Check::warn("version", old.said, old.next),
+        None => {}
+    }
     let nodes = survey.statuses();
     let mut found = Findings::default();
     let versions: BTreeSet<_> = nodes.iter().map(|status| status.version.as_str()).collect();
@@ -235,11 +241,10 @@ fn version(survey: &Survey) -> Check {
             .collect::<Vec<_>>()
             .join(", ")
     };
-    // A node of the first release returns 0.
-    let releases: BTreeSet<_> = nodes.iter().map(|status| status.release.max(1)).collect();
-    let in_use = nodes.iter().map(|status| status.release_in_use.max(1));
+    let releases: BTreeSet<_> = nodes.iter().map(|status| status.release).collect();
+    let in_use = nodes.iter().map(|status| status.release_in_use);
     if releases.len() > 1 {
-        let releases = each(&|status| status.release.max(1).to_string());
+        let releases = each(&|status| status.release.to_string());
         found.warn(format!("releases differ: {releases}"), FINISH_UPGRADE);
     } else if in_use.max() < releases.last().copied() {
         found.warn(
@@ -322,16 +327,6 @@ fn clocks(survey: &Survey) -> Check {
         let apart = last.ms.abs_diff(first.ms).saturating_sub(wrong_by_ms);
         let pair = nodes_listed(&[first.node_id, last.node_id]);
         judge(apart, format!("{pair} are {} apart", span(apart)));
-    }
-    let silent: Vec<u64> = survey
-        .statuses()
-        .into_iter()
-        .filter(|status| status.wall_time.is_none())
-        .map(|status| status.node_id)
-        .collect();
-    if !silent.is_empty() {
-        let said = format!("no word of its time from {}", nodes_listed(&silent));
-        found.warn(said, "it is of an older version: finish the upgrade");
     }
     found.check("clocks", "within 1s of one another and of this machine")
 }

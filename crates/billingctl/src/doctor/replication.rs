@@ -88,7 +88,7 @@ mod tests {
     #[test]
     fn a_standby_may_be_a_minute_behind() {
         for (lag_ms, level) in [(LAG_WARN_MS, Level::Ok), (LAG_WARN_MS + 1, Level::Warn)] {
-            let mut lag = StandbyLag { node_id: 9, lag_ms };
+            let lag = StandbyLag { node_id: 9, lag_ms };
             let mut answer = GetReplicationResponse::default();
             answer.standbys.push(lag);
             let check = standby(&vec![("10.0.0.1:7101".to_owned(), answer)]);

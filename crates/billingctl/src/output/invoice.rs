@@ -2,7 +2,7 @@
 
 pub use billing_explain::advice_for;
 pub use billing_explain::decline::last_decline;
-pub use billing_explain::invoice::{id, payments};
+pub use billing_explain::invoice::id;
 use billing_explain::{
     attempt::{account, attempt_state},
     audience::Audience,

@@ -172,17 +172,14 @@ pub fn ledger_lines(nodes: &[Node]) -> Vec<(&'static str, String)> {
 
 /// What an upgrade in progress waits for. Empty: it is finished.
 fn upgrade(nodes: &[Node]) -> String {
-    // A node of the first release returns 0 for both.
-    let newest = answers(nodes)
-        .map(|(_, status)| status.release.max(1))
-        .max();
-    let in_use = answers(nodes).map(|(_, status)| status.release_in_use.max(1));
-    let newest = newest.unwrap_or(1);
+    let newest = answers(nodes).map(|(_, status)| status.release).max();
+    let in_use = answers(nodes).map(|(_, status)| status.release_in_use);
+    let newest = newest.unwrap_or(0);
     if in_use.max() >= Some(newest) {
         return String::new();
     }
     let older: Vec<String> = answers(nodes)
-        .filter(|(_, status)| status.release.max(1) < newest)
+        .filter(|(_, status)| status.release < newest)
         .map(|(_, status)| status.node_id.to_string())
         .collect();
     match older.as_slice() {

@@ -9,16 +9,16 @@ use billing_proto::v1::report_unpaid_request::Step;
 use billing_proto::{Failure, convert, v1};
 use billing_types::finding::Finding;
 use billing_types::{
-    AccountId, AmountMinor, AttemptOutcome, AuditRecord, Bill, CHAIN_START, Detail, DisputeStage,
-    EntryKind, Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus,
-    LowerDispute, ObjectId, OutOfBounds, PaymentNews, ProviderId, RecordCustomerPayment,
-    RecordEntry, RecordMoney, Reference, Rejection, ReportDisputeStage, ReportOnPayment,
-    ReportUnpaid, SubmitInvoice, Terms, UnpaidStep, WallTime,
+    AccountId, AmountMinor, AttemptOutcome, AuditRecord, Bill, CHAIN_START, DisputeStage,
+    EntryKind, FencingToken, Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus, LowerDispute,
+    ObjectId, OutOfBounds, PaymentNews, ProviderId, RecordCustomerPayment, RecordEntry,
+    RecordMoney, Reference, Rejection, ReportDisputeStage, ReportOnPayment, ReportUnpaid,
+    SubmitInvoice, Terms, UnpaidStep, WallTime,
 };
 use futures::TryStreamExt;
 use tonic::Status;
 
-use crate::port::{Account, Attempt, BegunAttempt, HeldLease, LedgerPort, read_each, take_step};
+use crate::port::{Account, Attempt, BegunAttempt, HeldLease, LedgerPort};
 
 impl LedgerPort for Client {
     async fn begin(
@@ -49,13 +49,8 @@ impl LedgerPort for Client {
 
     async fn balances(&self, invoices: &[InvoiceId]) -> Result<Vec<v1::InvoiceBalance>, Failure> {
         let ids: Vec<_> = invoices.iter().map(InvoiceId::as_str).collect();
-        match self.get_balances(&ids, false).await {
-            // A node of an older release refuses the whole request for one id with a space.
-            Err(Failure::Rejected(Rejection::InvalidArgument { .. })) => {
-                read_each(self, invoices).await
-            }
-            read => Ok(read?.into_iter().map(Option::unwrap_or_default).collect()),
-        }
+        let read = self.get_balances(&ids, false).await?;
+        Ok(read.into_iter().map(Option::unwrap_or_default).collect())
     }
 
     async fn history(&self, invoice: &InvoiceId) -> Result<Vec<AuditRecord>, Failure> {
@@ -89,16 +84,6 @@ impl LedgerPort for Client {
         convert::status_from_wire(self.record_entry(request).await?.into()).map_err(unreadable)
     }
 
-    async fn strike(
-        &self,
-        invoice: &InvoiceId,
-        entry: &Reference,
-        evidence: &Evidence,
-    ) -> Result<InvoiceStatus, Failure> {
-        let struck = self.strike_payment(invoice.as_str(), entry.as_str(), evidence.as_str());
-        convert::status_from_wire(struck.await?.into()).map_err(unreadable)
-    }
-
     async fn report(&self, report: ReportOnPayment) -> Result<(), Failure> {
         self.report_on_payment(report_request(&report)).await?;
         Ok(())
@@ -115,10 +100,7 @@ impl LedgerPort for Client {
         request.entry_id = report.dispute.to_string();
         request.amount_minor = on_wire(report.amount);
         request.at = report.at.map(billing_proto::convert::timestamp);
-        // A cluster takes this report only once its upgrade is finished.
-        if self.ledger(false).await?.release >= billing_types::release::TOTALS {
-            self.report_on_payment(request).await?;
-        }
+        self.report_on_payment(request).await?;
         Ok(())
     }
 
@@ -153,16 +135,7 @@ impl LedgerPort for Client {
     ) -> Result<InvoiceStatus, Failure> {
         let key = key.to_string();
         let id = invoice.as_str();
-        let status = match self.settle_charge(id, token, &key, &outcome).await {
-            // A node of the first release finds no outcome in the request.
-            Err(Failure::Rejected(Rejection::InvalidArgument { field, .. }))
-                if field == "outcome" && outcome.needs_second_release() =>
-            {
-                let older = outcome.in_first_release();
-                self.settle_charge(id, token, &key, &older).await?
-            }
-            settled => settled?,
-        };
+        let status = self.settle_charge(id, token, &key, &outcome).await?;
         convert::status_from_wire(status.into()).map_err(unreadable)
     }
 
@@ -185,29 +158,9 @@ impl LedgerPort for Client {
         self.report_finding((&finding).into()).await
     }
 
-    async fn postpone(
-        &self,
-        invoice: &InvoiceId,
-        token: FencingToken,
-        reason: &Detail,
-        retry_in: Duration,
-    ) -> Result<InvoiceStatus, Failure> {
-        let status = self
-            .postpone_invoice(invoice.as_str(), token, reason.as_str(), retry_in)
-            .await?;
-        convert::status_from_wire(status.into()).map_err(unreadable)
-    }
-
     async fn report_unpaid(&self, report: ReportUnpaid) -> Result<InvoiceStatus, Failure> {
-        match Client::report_unpaid(self, unpaid_request(&report)).await {
-            // A node of the first release finds no outcome in the request.
-            Err(Failure::Rejected(Rejection::InvalidArgument { field, .. }))
-                if field == "outcome" =>
-            {
-                take_step(self, report.step).await
-            }
-            reported => convert::status_from_wire(reported?.into()).map_err(unreadable),
-        }
+        let status = Client::report_unpaid(self, unpaid_request(&report)).await?;
+        convert::status_from_wire(status.into()).map_err(unreadable)
     }
 }
 

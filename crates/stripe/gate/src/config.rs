@@ -41,7 +41,6 @@ pub struct GateConfig {
 /// The settings of the search for earlier payments (the "look"), which the gate runs before a
 /// charge to find the payments of other programs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LookSettings {
     /// A second metadata key that names an invoice, as `invoice_id` does.
     pub invoice_key: Option<MetadataKey>,

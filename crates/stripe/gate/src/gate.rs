@@ -173,8 +173,8 @@ enum Finding {
     JustCharged(Charged),
     /// The money has moved, perhaps long ago.
     Charged(Charged),
-    /// The gate has found another payment of the invoice and cannot record it as an entry: the
-    /// ledger keeps no balances, or has struck (voided) that payment.
+    /// The gate has found another payment of the invoice and cannot record it as an entry, because
+    /// the ledger has struck (voided) it.
     ChargedEarlier(Charged),
     /// The gate has recorded another payment of the invoice, which ended the attempt. The invoice
     /// now has this status.

@@ -48,8 +48,6 @@ mod transactions;
 mod urgent;
 mod webhooks;
 
-/// The name of [`AssumptionVerdict`] before version 0.5.
-pub use assumptions::AssumptionVerdict as Verdict;
 pub use assumptions::{
     AssumptionVerdict, CheckError, CheckOptions, CheckReport, CheckRow, check_assumptions,
 };
@@ -70,8 +68,6 @@ pub use local_ledger::LocalLedger;
 pub use metrics::{GateMetrics, KindCounts};
 pub use obstacle::{METHOD_BLOCKED, is_obstacle};
 pub use outcome::ChargeOutcome;
-/// The name of [`ChargeOutcome`] before version 0.5.
-pub use outcome::ChargeOutcome as Outcome;
 pub use pace::Slowed;
 pub use payers::{Payer, PayerChoice, Payers};
 pub use port::{Account, Attempt, BegunAttempt, HeldLease, LedgerPort, ModeConflict};

@@ -9,10 +9,9 @@ use billing_proto::{Failure, balance, v1};
 use billing_types::finding::Finding;
 use billing_types::{
     AmountMinor, AttachProviderObject, AttemptOutcome, AuditRecord, BeginCharge, BeginPayment,
-    Command, Detail, Evidence, FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, InvoiceView,
-    LowerDispute, ObjectId, PostponeInvoice, RecordCustomerPayment, RecordEntry, RecordMoney,
-    Reference, Rejection, Reply, ReportDisputeStage, ReportOnPayment, ReportUnpaid, RetryInMs,
-    SettleCharge, StrikePayment, Terms,
+    Command, FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, InvoiceView, LowerDispute,
+    ObjectId, RecordCustomerPayment, RecordEntry, RecordMoney, Rejection, Reply,
+    ReportDisputeStage, ReportOnPayment, ReportUnpaid, SettleCharge, Terms,
 };
 use tonic::Status;
 
@@ -67,6 +66,15 @@ impl<L: LocalLedger> LedgerPort for L {
         Ok(balance::to_wire(view, 0))
     }
 
+    async fn balances(&self, invoices: &[InvoiceId]) -> Result<Vec<v1::InvoiceBalance>, Failure> {
+        let read = |invoice| self.view(invoice).map(|view| balance::to_wire(view, 0));
+        Ok(invoices
+            .iter()
+            .map(read)
+            .map(Option::unwrap_or_default)
+            .collect())
+    }
+
     async fn history(&self, invoice: &InvoiceId) -> Result<Vec<AuditRecord>, Failure> {
         Ok(self.audit_records(invoice))
     }
@@ -84,20 +92,6 @@ impl<L: LocalLedger> LedgerPort for L {
         report: RecordCustomerPayment,
     ) -> Result<InvoiceStatus, Failure> {
         new_status(self, Command::RecordCustomerPayment(Box::new(report)))
-    }
-
-    async fn strike(
-        &self,
-        invoice: &InvoiceId,
-        entry: &Reference,
-        evidence: &Evidence,
-    ) -> Result<InvoiceStatus, Failure> {
-        let strike = StrikePayment {
-            invoice: invoice.clone(),
-            reference: entry.clone(),
-            evidence: evidence.clone(),
-        };
-        new_status(self, Command::StrikePayment(strike))
     }
 
     async fn report(&self, report: ReportOnPayment) -> Result<(), Failure> {
@@ -148,25 +142,6 @@ impl<L: LocalLedger> LedgerPort for L {
             outcome,
         };
         new_status(self, Command::SettleCharge(Box::new(settle)))
-    }
-
-    async fn postpone(
-        &self,
-        invoice: &InvoiceId,
-        token: FencingToken,
-        reason: &Detail,
-        retry_in: Duration,
-    ) -> Result<InvoiceStatus, Failure> {
-        let ms = u64::try_from(retry_in.as_millis()).unwrap_or(u64::MAX);
-        let retry_in = RetryInMs::new(ms)
-            .map_err(|error| Failure::NotApplied(Status::invalid_argument(error.to_string())))?;
-        let postpone = PostponeInvoice {
-            invoice: invoice.clone(),
-            token,
-            reason: reason.clone(),
-            retry_in,
-        };
-        new_status(self, Command::PostponeInvoice(postpone))
     }
 
     async fn report_unpaid(&self, report: ReportUnpaid) -> Result<InvoiceStatus, Failure> {

@@ -1,19 +1,15 @@
 //! The gate's interface to the ledger and to the lease on an invoice. `client.rs` implements it
 //! with `billing-client`. `local_ledger.rs` implements it for tests.
 
-use std::time::Duration;
-
 use billing_env::BootTime;
 use billing_proto::{Failure, v1};
 use billing_types::finding::Finding;
 use billing_types::{
-    AccountId, AmountMinor, AttemptOutcome, AttemptState, AuditRecord, ChargeAttempt, Charged,
-    Detail, EntryKind, Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId,
-    InvoiceStatus, LowerDispute, ObjectId, ProviderId, RecordCustomerPayment, RecordEntry,
-    RecordMoney, Reference, Rejection, ReportDisputeStage, ReportOnPayment, ReportUnpaid, Terms,
-    UnpaidStep,
+    AccountId, AmountMinor, AttemptOutcome, AttemptState, AuditRecord, ChargeAttempt, FencingToken,
+    Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus, LowerDispute, ObjectId, ProviderId,
+    RecordCustomerPayment, RecordEntry, RecordMoney, Rejection, ReportDisputeStage,
+    ReportOnPayment, ReportUnpaid, Terms,
 };
-use tonic::Status;
 
 use crate::provider::ChargeKind;
 
@@ -70,7 +66,6 @@ impl Account {
 
 /// A worker in test mode has met a live ledger, attempt or event, or the other way round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ModeConflict {
     /// A test worker has met real money. Its test payment of 80 must not pay a real debt of 80.
     TestOnLive,
@@ -124,9 +119,6 @@ pub struct BegunAttempt {
 }
 
 /// The ledger commands of a charge. A command may take effect even if its future is dropped.
-///
-/// The provided methods suit a ledger without balances. The gate then reports any other payment of
-/// the invoice through `settle`, and charges no remainder.
 pub trait LedgerPort: Send + Sync {
     /// Opens an attempt. If one is open already, marks it as taken over and returns it.
     fn begin(
@@ -142,110 +134,62 @@ pub trait LedgerPort: Send + Sync {
         invoice: &InvoiceId,
         token: FencingToken,
         terms: &Terms,
-        _amount: AmountMinor,
-    ) -> impl Future<Output = Result<BegunAttempt, Failure>> + Send {
-        self.begin(invoice, token, terms)
-    }
+        amount: AmountMinor,
+    ) -> impl Future<Output = Result<BegunAttempt, Failure>> + Send;
 
     /// Reads the invoice with its entries. Never answers from a stale copy.
     fn balance(
         &self,
-        _invoice: &InvoiceId,
-    ) -> impl Future<Output = Result<v1::InvoiceBalance, Failure>> + Send {
-        async { Ok(v1::InvoiceBalance::default()) }
-    }
+        invoice: &InvoiceId,
+    ) -> impl Future<Output = Result<v1::InvoiceBalance, Failure>> + Send;
 
     /// Reads several invoices as `balance` does, in the order of `invoices`. The balance of an
     /// unknown id is empty.
     fn balances(
         &self,
         invoices: &[InvoiceId],
-    ) -> impl Future<Output = Result<Vec<v1::InvoiceBalance>, Failure>> + Send {
-        read_each(self, invoices)
-    }
+    ) -> impl Future<Output = Result<Vec<v1::InvoiceBalance>, Failure>> + Send;
 
     /// Reads the invoice's audit records that the ledger still has, the oldest first.
     fn history(
         &self,
-        _invoice: &InvoiceId,
-    ) -> impl Future<Output = Result<Vec<AuditRecord>, Failure>> + Send {
-        async { Ok(Vec::new()) }
-    }
+        invoice: &InvoiceId,
+    ) -> impl Future<Output = Result<Vec<AuditRecord>, Failure>> + Send;
 
-    /// Records a payment, a refund or a lost dispute. Returns the invoice's new status. By default,
-    /// reports a payment with a key through `settle`, and fails for any other entry.
+    /// Records a payment, a refund or a lost dispute. Returns the invoice's new status.
     fn record(
         &self,
         entry: RecordEntry,
-    ) -> impl Future<Output = Result<InvoiceStatus, Failure>> + Send {
-        async move {
-            let (EntryKind::Payment, Some(key)) = (&entry.kind, &entry.key) else {
-                return Err(no_balances());
-            };
-            let charged = AttemptOutcome::Charged(Charged {
-                reference: entry.id.clone(),
-                amount: entry.amount,
-                currency: entry.currency,
-            });
-            self.settle(&entry.invoice, entry.token, key, charged).await
-        }
-    }
+    ) -> impl Future<Output = Result<InvoiceStatus, Failure>> + Send;
 
     /// Records an entry as `record` does, for a payment whose invoice is not submitted yet, or that
     /// lists other invoices.
     fn record_money(
         &self,
         money: RecordMoney,
-    ) -> impl Future<Output = Result<InvoiceStatus, Failure>> + Send {
-        self.record(money.record)
-    }
+    ) -> impl Future<Output = Result<InvoiceStatus, Failure>> + Send;
 
     /// Records another program's payment with its customer, whom the ledger compares with the
-    /// invoice's payer. The gate calls it only for an invoice whose balance shows a journal.
+    /// invoice's payer.
     fn record_customer_payment(
         &self,
-        _report: RecordCustomerPayment,
-    ) -> impl Future<Output = Result<InvoiceStatus, Failure>> + Send {
-        async { Err(no_balances()) }
-    }
+        report: RecordCustomerPayment,
+    ) -> impl Future<Output = Result<InvoiceStatus, Failure>> + Send;
 
-    /// Strikes (voids) an entry, so that it no longer counts.
-    fn strike(
-        &self,
-        _invoice: &InvoiceId,
-        _entry: &Reference,
-        _evidence: &Evidence,
-    ) -> impl Future<Output = Result<InvoiceStatus, Failure>> + Send {
-        async { Err(no_balances()) }
-    }
+    /// Records what the provider shows about a recorded payment, other than an entry.
+    fn report(&self, report: ReportOnPayment) -> impl Future<Output = Result<(), Failure>> + Send;
 
-    /// Records what the provider shows about a recorded payment, other than an entry. The gate
-    /// calls it only for an invoice whose balance shows a journal. By default, a win or a failure
-    /// strikes its entry, and other news is dropped.
-    fn report(&self, report: ReportOnPayment) -> impl Future<Output = Result<(), Failure>> + Send {
-        async move {
-            if let Some((entry, evidence)) = report.news.reversal(&report.payment) {
-                self.strike(&report.invoice, entry, &evidence).await?;
-            }
-            Ok(())
-        }
-    }
-
-    /// Lowers a lost dispute to what the bank has kept. By default, drops the report.
+    /// Lowers a lost dispute to what the bank has kept.
     fn lower_dispute(
         &self,
-        _lower: LowerDispute,
-    ) -> impl Future<Output = Result<(), Failure>> + Send {
-        async { Ok(()) }
-    }
+        lower: LowerDispute,
+    ) -> impl Future<Output = Result<(), Failure>> + Send;
 
-    /// Says whether an undecided dispute has taken money. By default, drops the report.
+    /// Says whether an undecided dispute has taken money.
     fn report_dispute_stage(
         &self,
-        _report: ReportDisputeStage,
-    ) -> impl Future<Output = Result<(), Failure>> + Send {
-        async { Ok(()) }
-    }
+        report: ReportDisputeStage,
+    ) -> impl Future<Output = Result<(), Failure>> + Send;
 
     /// Records the attempt's payment object unless another one is recorded already. Returns the
     /// recorded one.
@@ -284,80 +228,26 @@ pub trait LedgerPort: Send + Sync {
         async { Ok(false) }
     }
 
-    /// Stores a finding, so that its invoice needs a person. By default, drops it.
-    fn store_finding(&self, _finding: Finding) -> impl Future<Output = Result<(), Failure>> + Send {
-        async { Ok(()) }
-    }
+    /// Stores a finding, so that its invoice needs a person.
+    fn store_finding(&self, finding: Finding) -> impl Future<Output = Result<(), Failure>> + Send;
 
-    /// Ends the lease without an attempt, because the invoice cannot be charged yet.
-    fn postpone(
-        &self,
-        invoice: &InvoiceId,
-        token: FencingToken,
-        reason: &Detail,
-        retry_in: Duration,
-    ) -> impl Future<Output = Result<InvoiceStatus, Failure>> + Send;
-
-    /// Records an outcome without a payment, or a postponement, with its typed cause. By default,
-    /// drops the cause and calls `settle` or `postpone`.
+    /// Records an outcome without a payment, or a postponement, with its typed cause.
     fn report_unpaid(
         &self,
         report: ReportUnpaid,
-    ) -> impl Future<Output = Result<InvoiceStatus, Failure>> + Send {
-        take_step(self, report.step)
-    }
-}
-
-/// Settles the attempt or postpones the invoice, without a cause.
-pub(crate) async fn take_step(
-    ledger: &(impl LedgerPort + ?Sized),
-    step: UnpaidStep,
-) -> Result<InvoiceStatus, Failure> {
-    match step {
-        UnpaidStep::Settle(settle) => {
-            ledger
-                .settle(&settle.invoice, settle.token, &settle.key, settle.outcome)
-                .await
-        }
-        UnpaidStep::Postpone(postpone) => {
-            let wait = Duration::from_millis(postpone.retry_in.get());
-            ledger
-                .postpone(&postpone.invoice, postpone.token, &postpone.reason, wait)
-                .await
-        }
-    }
+    ) -> impl Future<Output = Result<InvoiceStatus, Failure>> + Send;
 }
 
 /// Reads the invoice's balance. Returns an empty one if the ledger lacks the invoice, as after a
-/// restore, or refuses its id.
+/// restore.
 pub(crate) async fn read_or_empty(
     ledger: &(impl LedgerPort + ?Sized),
     invoice: &InvoiceId,
 ) -> Result<v1::InvoiceBalance, Failure> {
     match ledger.balance(invoice).await {
-        // A node of an older release refuses an id with a space, so it has no such invoice.
-        Err(Failure::Rejected(Rejection::NotFound { .. } | Rejection::InvalidArgument { .. })) => {
-            Ok(v1::InvoiceBalance::default())
-        }
+        Err(Failure::Rejected(Rejection::NotFound { .. })) => Ok(v1::InvoiceBalance::default()),
         read => read,
     }
-}
-
-/// Reads the balances with one request each, in the order of `invoices`. The balance of an unknown
-/// id is empty.
-pub(crate) async fn read_each(
-    ledger: &(impl LedgerPort + ?Sized),
-    invoices: &[InvoiceId],
-) -> Result<Vec<v1::InvoiceBalance>, Failure> {
-    let mut balances = Vec::with_capacity(invoices.len());
-    for invoice in invoices {
-        balances.push(read_or_empty(ledger, invoice).await?);
-    }
-    Ok(balances)
-}
-
-fn no_balances() -> Failure {
-    Failure::NotApplied(Status::unimplemented("this ledger keeps no balances"))
 }
 
 /// The lease on the invoice that is charged.

@@ -83,7 +83,6 @@ impl ProviderCharge {
 
 /// A charge with all ids by which it names its invoice and its customer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct NamedCharge {
     pub charge: ProviderCharge,
     pub paid_by: PaidBy,
@@ -178,7 +177,6 @@ impl ChargeState {
 
 /// A refund or a dispute.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ProviderReturn {
     pub id: ObjectId,
     /// The id of the charge, never that of its object.
@@ -279,7 +277,6 @@ impl ProviderReturn {
 
 /// Who sent money back to the customer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ReturnKind {
     /// The merchant.
     Refund,
@@ -289,7 +286,6 @@ pub enum ReturnKind {
 
 /// Whether a refund or a dispute has moved money.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ReturnState {
     /// A refund that has succeeded or is on its way, or a lost dispute.
     Final,
@@ -304,7 +300,6 @@ pub enum ReturnState {
 
 /// A single-use payment object that names an invoice, and has neither succeeded nor been cancelled.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct OpenObject {
     pub id: ObjectId,
     pub invoice: InvoiceId,
@@ -321,7 +316,6 @@ impl OpenObject {
 /// A payment object, or a charge without one, that has a ledger's idempotency key. Unlike
 /// [`ProviderCharge`] and [`OpenObject`], it may have failed or be cancelled.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ProviderAttempt {
     pub id: ObjectId,
     /// False: it is a charge without a payment object.
@@ -339,7 +333,6 @@ pub struct ProviderAttempt {
 
 /// What has become of a [`ProviderAttempt`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum AttemptResult {
     /// It has succeeded, or the provider is processing it.
     Charged,

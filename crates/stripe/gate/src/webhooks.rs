@@ -32,7 +32,6 @@ pub trait WebhookFormat: Send + Sync {
 
 /// What an HTTP server must know about the provider whose webhooks it receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct WebhookSender {
     /// The provider's name, for messages.
     pub name: &'static str,

@@ -18,7 +18,6 @@ const LIST_LAG_S: u64 = 60;
 
 /// A promise that the sandbox breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-#[non_exhaustive]
 pub enum Defect {
     /// A paid PaymentIntent can be paid again.
     SecondSuccess,

@@ -5,17 +5,15 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use billing_client::{Client, Failure, Rejection, is_denied};
-use billing_types::release::BALANCES;
 use billing_types::{LedgerId, rule};
 
 const ASK_EVERY: Duration = Duration::from_millis(500);
-/// A new cluster needs a moment to agree on its cluster version and to allow charges.
+/// A new cluster needs a moment to allow charges.
 const NEW_CLUSTER_WAIT: Duration = Duration::from_secs(5);
 
 /// Why a worker must leave invoices and rows as they are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Barred {
-    OldRelease(u32),
     /// The ledger comes from a backup, and may lack payments.
     Restored,
     /// A later restore has replaced the cluster.
@@ -30,10 +28,6 @@ pub enum Barred {
 impl fmt::Display for Barred {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Barred::OldRelease(release) => write!(
-                f,
-                "the cluster runs release {release}, and this worker needs release {BALANCES}: upgrade every node"
-            ),
             Barred::Restored => Rejection::ChargesNotAllowed.fmt(f),
             Barred::Replaced => f.write_str(
                 "the cluster has stopped, because a later restore has replaced it: disable this worker, or name the restored cluster in --endpoints",
@@ -51,13 +45,12 @@ impl std::error::Error for Barred {}
 /// Asks the cluster whether the worker must leave invoices and rows as they are, and returns the
 /// reason. `None`: the worker may change them. `live`: it charges real money.
 ///
-/// Does not check the ledger's id. [`other_ledger`] does that.
+/// Fails while the cluster is too old. Does not check the ledger's id. [`other_ledger`] does that.
 pub async fn barred(client: &Client, live: bool) -> Result<Option<Barred>, Failure> {
+    client.check_release().await?;
     let ledger = client.ledger(false).await?;
     let waits = rule!(WorkerWaitsForAllowCharges);
-    Ok(if ledger.release < BALANCES {
-        Some(Barred::OldRelease(ledger.release))
-    } else if ledger.replaced_by.is_some() {
+    Ok(if ledger.replaced_by.is_some() {
         Some(Barred::Replaced)
     } else if !ledger.charges_allowed && waits && rule!(RestoreForbidsCharges) {
         Some(Barred::Restored)

@@ -19,9 +19,6 @@ pub trait ChargeCheck: Send + Sync {
         true
     }
 
-    /// Whether the check compares a row with the amount due, and the cluster knows such rows.
-    fn compares_books(&self) -> bool;
-
     /// Returns whom the gate should charge for the leased invoice. `None`: the run sends nothing
     /// and releases the lease. The check may wait for the database, and may postpone, correct or
     /// cancel the invoice.

@@ -74,7 +74,7 @@ impl Closer {
     }
 
     /// Tries to cancel up to `OBJECTS_PER_LEASE` objects, under the lease on `LEASE_ID`. Does
-    /// nothing while the cluster is not upgraded or does not allow charges.
+    /// nothing while the cluster does not allow charges.
     async fn round(&self) -> Result<(), Failure> {
         let client = &self.client;
         let clock = &self.client.env().clock;

@@ -11,7 +11,6 @@ use anyhow::Result;
 use billing_client::v1;
 use billing_env::MonoTime;
 use billing_gate::{NoDefaultMethod, Payer, PayerChoice, bill_of};
-use billing_types::release::JOURNAL;
 use billing_types::{Bill, InvoiceId};
 use futures::StreamExt;
 use tokio::sync::Mutex;
@@ -142,9 +141,6 @@ impl NewMethodWatch {
     /// file names one, and fills `customers` with the invoices that follow a default method.
     async fn scan(&self, customers: &mut BTreeMap<String, WatchedCustomer>) -> Result<()> {
         let client = &self.charger.client;
-        if client.ledger(false).await?.release < JOURNAL {
-            return Ok(());
-        }
         let mut found: BTreeMap<String, Vec<(Declined, Payer)>> = BTreeMap::new();
         let mut request = v1::ListCollectionRequest {
             awaits_new_method: true,

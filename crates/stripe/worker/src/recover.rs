@@ -11,12 +11,11 @@ use billing_explain::text::moment;
 use billing_gate::Gate;
 use billing_source::Config;
 use billing_types::money::grouped;
-use billing_types::release::BALANCES;
 use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::reconcile::audit::{Restore, earliest_since};
-use crate::reconcile::{self, Finding, OperatorStep, Period, Report, Steps, now, reconcile};
+use crate::reconcile::{self, OperatorStep, Period, Report, Steps, now, reconcile};
 
 /// The period begins this long before the backup. The payments that the ledger recorded in that
 /// time show whether the key belongs to the right account.
@@ -37,7 +36,6 @@ const CANNOT_KNOW: &[&str] = &[
 
 /// How to recover.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Options {
     /// The database from which the workers charge.
     pub source: Option<Config>,
@@ -49,7 +47,6 @@ pub struct Options {
 
 /// What `recover` has changed and found.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Recovery {
     /// The backup's last change.
     pub backup_at: Timestamp,
@@ -92,10 +89,6 @@ pub async fn recover(
         crate::admission::Barred::Replaced
     );
     ensure!(
-        ledger.release >= BALANCES,
-        "the cluster does not use this release yet: upgrade all nodes, then try again"
-    );
-    ensure!(
         gate.is_live() || !ledger.live,
         "this ledger charges real money, and a test key shows none of it: pass --live and the live key"
     );
@@ -131,11 +124,10 @@ pub async fn recover(
     // The comparison reads this flag itself, so an operator may have set it since the first read.
     let is_late = client.ledger(false).await?.charges_allowed;
     let again_in_s = (!wait.is_zero()).then(|| wait.as_secs() + 1);
-    let (obstacles, next_steps): (Vec<_>, _) =
-        obstacles(&report, again_in_s, options.allow_charges, is_late)
-            .into_iter()
-            .map(|(why, step)| (format!("{why}: {}", step.advice("")), step))
-            .unzip();
+    let (obstacles, next_steps): (Vec<_>, _) = obstacles(&report, again_in_s, is_late)
+        .into_iter()
+        .map(|(why, step)| (format!("{why}: {}", step.advice("")), step))
+        .unzip();
     let ready = obstacles.is_empty();
     let allow = ready && options.allow_charges;
     if allow {
@@ -165,12 +157,10 @@ pub async fn recover(
 }
 
 /// Returns each reason why charges must not be allowed yet, with the operator's next step.
-/// `allows_charges`: no operator reads the list before this run allows them. `is_late`: they are
-/// allowed already.
+/// `is_late`: they are allowed already.
 fn obstacles(
     report: &Report,
     again_in_s: Option<u64>,
-    allows_charges: bool,
     is_late: bool,
 ) -> Vec<(String, OperatorStep)> {
     let mut obstacles = Vec::new();
@@ -187,14 +177,6 @@ fn obstacles(
         let count = grouped(report.unrepaired);
         let why = format!("{count} of the invoices could not be repaired");
         obstacles.push((why, OperatorStep::FollowFindings));
-    }
-    let is_unheld = |notice: &&Finding| notice.next_step == Some(OperatorStep::CheckLostChange);
-    let unheld = report.notices.iter().filter(is_unheld).count();
-    if unheld > 0 && allows_charges {
-        let count = grouped(unheld as u64);
-        let why =
-            format!("{count} of the invoices may have changed, and this cluster cannot hold them");
-        obstacles.push((why, OperatorStep::FollowNotices));
     }
     if report.summary.suggests_another_account() {
         let why = "the provider shows none of the ledger's payments";

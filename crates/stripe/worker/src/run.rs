@@ -22,7 +22,7 @@ use futures::future::BoxFuture;
 use tokio::task::{JoinError, JoinSet};
 use tracing::Instrument;
 
-use self::peek::{Peeked, Peeker};
+use self::peek::{Peeked, peek};
 use crate::admission::{self, Barred};
 use crate::charger::{Charger, Handled, end_lease};
 use crate::closer::Closer;
@@ -98,7 +98,6 @@ pub struct Run {
     /// The only invoice that the run may charge. `None`: any.
     only_invoice: Option<InvoiceId>,
     closer: Closer,
-    peeker: Peeker,
     /// `None`: the run restarts no declined invoice.
     new_methods: Option<NewMethodWatch>,
     /// Charges of earlier calls of `run` that count towards `limit`.
@@ -192,7 +191,6 @@ impl Run {
         let ttl = options.session_ttl;
         Run {
             closer: Closer::new(charger.client.clone(), charger.gate.clone(), holder, ttl),
-            peeker: Peeker::default(),
             new_methods: None,
             attempted: AtomicU64::new(0),
             charger,
@@ -493,9 +491,7 @@ impl Run {
         max: u32,
         peeks_first: bool,
     ) -> Result<ClaimedBatch, Failure> {
-        if peeks_first
-            && let Peeked::Nothing { next_due_in } =
-                self.peeker.peek(&self.charger, session).await?
+        if peeks_first && let Peeked::Nothing { next_due_in } = peek(&self.charger, session).await?
         {
             return Ok(ClaimedBatch {
                 invoices: Vec::new(),
@@ -504,7 +500,7 @@ impl Run {
         }
         let account = self.charger.gate.provider_account();
         let claimed = match &self.charger.check {
-            Some(check) if check.compares_books() => {
+            Some(check) if check.is_open() => {
                 session
                     .claim_rows(max, &account, check.source_name())
                     .await?

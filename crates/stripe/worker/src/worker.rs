@@ -37,7 +37,6 @@ use crate::webhooks::serve_webhooks;
 const WRAP_UP: Duration = Duration::from_secs(3);
 
 /// All that a worker needs to know.
-#[non_exhaustive]
 pub struct Config {
     /// How to reach the cluster. The worker sets the builder's [`Env`].
     pub cluster: ClientBuilder,
@@ -87,7 +86,6 @@ impl Config {
 
 /// Where the worker receives the provider's events.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct WebhookOptions {
     /// `HOST:PORT` for plain HTTP. The caller decides whether other machines may reach it.
     pub listen: String,
@@ -124,7 +122,6 @@ pub async fn start(config: Config, env: Env, mut shutdown: StopSignal) -> Result
 
 /// The parts of a worker that any thread may use while it runs. Cheap to clone.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct Handle {
     pub client: Client,
     pub gate: Arc<Gate>,

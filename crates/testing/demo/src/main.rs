@@ -5,13 +5,11 @@ mod probe;
 mod run;
 
 use std::{
-    os::unix::process::CommandExt,
     path::{Path, PathBuf},
-    process::{Command, ExitCode},
+    process::ExitCode,
 };
 
 use anyhow::{Context, Result};
-use billing_testkit::harness::binary;
 use clap::{Parser, Subcommand};
 use run::{RunOptions, Source};
 use tokio::signal::unix::{SignalKind, signal};
@@ -59,18 +57,6 @@ enum Demo {
     ///
     /// The exit codes are those of charge-run. `make example` builds the application.
     OwnCharges,
-    /// Deprecated: use `make cluster` or `billingctl dev --nodes-only --nodes 3`, which this runs.
-    Cluster {
-        /// Contains a folder for each node. If it does not exist, a new cluster is bootstrapped
-        #[arg(long, default_value = "data")]
-        data: PathBuf,
-        /// Log filter, such as info or billing_server=debug
-        #[arg(long, default_value = "info")]
-        log: String,
-        /// Refuse the operator's calls of other Unix users, as `billingd --operator-token` does
-        #[arg(long)]
-        operator_token: bool,
-    },
 }
 
 fn main() -> ExitCode {
@@ -95,11 +81,6 @@ fn main() -> ExitCode {
                 charge_run(source, usize::from(workers), folder).await
             }
             Demo::OwnCharges => own_charges().await,
-            Demo::Cluster {
-                data,
-                log,
-                operator_token,
-            } => cluster(&data, &log, operator_token),
         }
     });
     done.unwrap_or_else(|error| failed(&error))
@@ -188,16 +169,4 @@ fn kept(temporary: tempfile::TempDir, folder: &Path) {
         let _ = temporary.keep();
     }
     eprintln!("demo: logs and data are kept in {}", folder.display());
-}
-
-/// Replaces this process with billingctl, which has the same exit codes.
-fn cluster(data: &Path, log: &str, operator_token: bool) -> Result<ExitCode> {
-    eprintln!("billing-demo: `cluster` is deprecated: use `billingctl dev --nodes-only --nodes 3`");
-    let error = Command::new(binary("billingctl")?)
-        .args(["dev", "--nodes-only", "--nodes", "3", "--data"])
-        .arg(data)
-        .env("BILLINGD_LOG", log)
-        .envs(operator_token.then_some(("BILLINGD_OPERATOR_TOKEN", "true")))
-        .exec();
-    Err(error).context("cannot run billingctl")
 }

@@ -1,7 +1,7 @@
 //! The daily reconciliation covers the workers' database, and its findings need a person until a
 //! later run has seen them gone.
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use billing_client::v1::{self, PersonReason};
 use billing_client::{Client, Token};
 use billing_testkit::harness::steps::{billingctl, one_node, run_in};
@@ -20,7 +20,7 @@ async fn need(cluster: &Cluster, id: &str) -> Result<Option<PersonReason>> {
 
 async fn stored(cluster: &Cluster) -> Result<Vec<v1::OpenFinding>> {
     let report = cluster.client.collection_report(false).await?;
-    Ok(report.context("no report")?.findings)
+    Ok(report.findings)
 }
 
 /// Runs `reconcile` with the settings of a worker whose source is the file `source`.

@@ -402,7 +402,7 @@ async fn consecutive_statements_see_across_their_boundary_and_verify_offline() -
     test.cluster.client.mark_invoice_paid("late", &late).await?;
     // While the finding stands, a worker would record its payment and charge nothing.
     let report = test.cluster.client.collection_report(false).await?;
-    for open in &report.context("no report")?.findings {
+    for open in &report.findings {
         let open = billing_core::finding::OpenFinding::try_from(open)?;
         test.cluster.client.end_finding((&open).into()).await?;
     }

@@ -550,7 +550,7 @@ async fn a_wrong_booking_of_a_lost_invoice_needs_a_person_until_its_row_is_open(
     assert_eq!(step["action"], "check_booking", "{report}");
     let stored = async || -> Result<usize> {
         let report = test.cluster.client.collection_report(false).await?;
-        Ok(report.context("no report")?.findings.len())
+        Ok(report.findings.len())
     };
     let reconcile = format!("reconcile --since 7d --wait 0s {source}");
     test.worker(&reconcile)?.expect(1, &["look typo up"])?;

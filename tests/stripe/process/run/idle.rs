@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use billing_client::{AcquireOptions, Client, Session, SessionOptions, v1};
 use billing_testkit::harness::steps::start_cluster;
 use billing_testkit::harness::{Cluster, TIMEOUT, invoice, wait_for, wait_until};
@@ -123,8 +123,7 @@ fn account() -> v1::ProviderAccount {
 }
 
 async fn peek(client: &Client, session: &Session) -> Result<v1::PeekWorkResponse> {
-    let peeked = client.peek_work(session.id(), &account(), None).await?;
-    peeked.context("the cluster is not upgraded")
+    Ok(client.peek_work(session.id(), &account(), None).await?)
 }
 
 #[tokio::test]

@@ -30,7 +30,7 @@ async fn shop_with(rows: &str) -> Result<Shop> {
 async fn findings(billing: &Billing<'_>) -> Result<Vec<(String, String, String)>> {
     let report = billing.cluster.client.collection_report(false).await?;
     let mut found = Vec::new();
-    for open in report.context("no report")?.findings {
+    for open in report.findings {
         let finding = open.finding.context("no finding")?;
         let id = finding.key.context("no key")?.invoice_id;
         found.push((id, finding.detail, format!("{:?}", open.reported_at)));

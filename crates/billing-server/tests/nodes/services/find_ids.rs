@@ -19,10 +19,7 @@ async fn find(client: &Client, names: &[String]) -> Result<v1::FindInvoiceIdsRes
         names: names.to_vec(),
         ..Default::default()
     };
-    client
-        .find_invoice_ids(request)
-        .await?
-        .context("an older node")
+    Ok(client.find_invoice_ids(request).await?)
 }
 
 /// Gives three invoices a name of each kind, and returns those names.

@@ -216,7 +216,7 @@ fn predict(action: Action<'_>, state: &InvoiceFacts) -> ChangeOutcome {
             refused(&format!("payment {recorded} is recorded"))
         }
         (Action::MarkPaid(_), ..) if is_settled => refused("nothing is open"),
-        (Action::MarkPaid(_), ..) if state.balance.is_some() => ChangeOutcome::Planned,
+        (Action::MarkPaid(_), ..) => ChangeOutcome::Planned,
         (_, Review, [recorded, ..], _) => refused(&format!("payment {recorded} is in question")),
         (Action::Cancel(_), status, _, Some(attempt))
             if status != Review && (attempt.withdrawn || attempt.is_open) =>

@@ -9,7 +9,6 @@ use billing_proto::v1::{self, EntryKind, InvoiceStatus, VoidReason};
 use billing_types::{
     AttemptNumber, IdempotencyKey, InvoiceId, LedgerId, Owner, Reference,
     limits::{REFERENCE_LENGTH, REFERENCES_TRIED},
-    release::LATER_NEWS,
 };
 use futures::TryStreamExt;
 use jiff::Timestamp;
@@ -40,8 +39,6 @@ pub struct Known {
     pub id: LedgerId,
     /// Charges are not allowed yet, so a restore may have lost invoices and attempts.
     pub is_restored: bool,
-    /// The cluster keeps early news, and asks about second ids. False during the upgrade to 0.8.
-    pub has_later_news: bool,
     /// The invoices that a line names, and those with an unknown attempt.
     pub invoices: BTreeMap<String, InvoiceFacts>,
     /// An empty state for each invoice that a line names, and that nobody has stated yet.
@@ -114,7 +111,6 @@ impl Known {
         let mut known = Known {
             id,
             is_restored: !ledger.charges_allowed,
-            has_later_news: ledger.release >= LATER_NEWS,
             invoices: BTreeMap::new(),
             unstated: BTreeMap::new(),
             references: HashMap::new(),
@@ -126,18 +122,15 @@ impl Known {
         known.read_invoices(client, wanted, named.collect()).await?;
         let references = wanted.references.iter().map(String::as_str);
         let names = wanted.payments.iter().copied().chain(references);
-        let has_index = known.read_names(client, wanted, names.collect()).await?;
-        if has_index {
-            let new = lines.iter().filter(|line| known.is_new(&line.payment_id));
-            let words = new.flat_map(distinct_words);
-            let words = words.filter(|word| !wanted.payments.contains(word));
-            known.read_names(client, wanted, words.collect()).await?;
-        }
+        known.read_names(client, wanted, names.collect()).await?;
+        let new = lines.iter().filter(|line| known.is_new(&line.payment_id));
+        let words = new.flat_map(distinct_words);
+        let words = words.filter(|word| !wanted.payments.contains(word));
+        known.read_names(client, wanted, words.collect()).await?;
         // No index has an attempt that a restore has lost, until news has named it.
-        let has_lost_attempt = known.has_unknown_reference(lines, wanted);
-        if !has_index || has_lost_attempt {
+        if known.has_unknown_reference(lines, wanted) {
             let mut request = list_of(InvoiceStatus::Unspecified);
-            request.unpaid = has_index && !known.is_restored;
+            request.unpaid = !known.is_restored;
             known.read_list(client, wanted, request).await?;
         }
         if period.is_some() || wanted.has_keys {
@@ -175,7 +168,7 @@ impl Known {
         for ids in ids.chunks(INVOICES_PER_READ) {
             for (id, found) in ids.iter().zip(client.get_balances(ids, false).await?) {
                 let state = found.map(InvoiceFacts::from);
-                if self.has_later_news && state.as_ref().is_none_or(is_unstated) {
+                if state.as_ref().is_none_or(is_unstated) {
                     let mut empty = InvoiceFacts::default();
                     empty.id = InvoiceId::new(id).ok();
                     self.unstated.insert((*id).to_owned(), empty);
@@ -190,19 +183,16 @@ impl Known {
         Ok(())
     }
 
-    /// Reads the invoices that have these payments or references. Returns false if the cluster
-    /// cannot search for them.
+    /// Reads the invoices that have these payments or references.
     async fn read_names(
         &mut self,
         client: &Client,
         wanted: &Wanted<'_>,
         names: BTreeSet<&str>,
-    ) -> Result<bool, Problem> {
+    ) -> Result<(), Problem> {
         let is_valid = |name: &&str| Reference::new(name).is_ok();
         let names: Vec<_> = names.into_iter().filter(is_valid).collect();
-        let Some(found) = search::invoices_of(client, &names).await? else {
-            return Ok(false);
-        };
+        let found = search::invoices_of(client, &names).await?;
         let ids = found.iter().map(|(_, invoice)| invoice.as_str());
         self.read_invoices(client, wanted, ids.collect()).await?;
         // An invoice shows neither the attempts that it has dropped, nor its early news.
@@ -226,7 +216,7 @@ impl Known {
                 }
             }
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Reads a list, and keeps the invoices that the file names or that have an unknown attempt.

@@ -479,7 +479,7 @@ fn infer_paid_attempts(payments: &mut [Payment<'_>], known: &Known) {
             [(attempt, entry)] if fits_entry(lines, state, entry) => {
                 Some((attempt, Inferred::WithoutId))
             }
-            [] if known.has_later_news && !is_pending(lines) => paid
+            [] if !is_pending(lines) => paid
                 .iter()
                 .rfind(|(_, entry)| lines[0].amount.is_none() || fits_entry(lines, state, entry))
                 .map(|(attempt, _)| (attempt, Inferred::Paid)),

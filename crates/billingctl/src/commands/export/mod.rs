@@ -89,13 +89,13 @@ pub async fn run(
     }
     let known = Known::read(context.cluster, &export.lines, period).await?;
     let caller = context.cluster.client().await?.identity().await?;
-    role::check_export(&caller, period.is_some(), known.has_later_news)?;
+    role::check_export(&caller, period.is_some())?;
     if let Some(period) = period {
         let lacking = lacking_payments(context.cluster, &known, &export.lines, period).await?;
         period::check_payments(&name, &lacking)?;
     }
     let payments = match_payments(&export, &known, now.time_zone());
-    let mut plan = Plan::of_lines(&payments, &known, now.timestamp());
+    let mut plan = Plan::of_lines(&payments, now.timestamp());
     plan.report.broken = export.broken.clone();
     if let Some(period) = period {
         let refused = plan.refused_lines();
@@ -254,7 +254,7 @@ fn exit(report: &Report) -> Result<Exit, Problem> {
 }
 
 impl Plan {
-    fn of_lines(payments: &[Payment<'_>], known: &Known, now: Timestamp) -> Plan {
+    fn of_lines(payments: &[Payment<'_>], now: Timestamp) -> Plan {
         let mut items = Vec::new();
         let mut all_news: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let item_of = |line: &ExportLine| Item {
@@ -277,7 +277,7 @@ impl Plan {
                 }
                 continue;
             };
-            for (line, step) in news::steps(&payment.lines, target, known, now) {
+            for (line, step) in news::steps(&payment.lines, target, now) {
                 let mut item = item_of(line);
                 item.invoice_id = target.state.invoice_id().to_owned();
                 item.key = target.key.clone().unwrap_or_default();

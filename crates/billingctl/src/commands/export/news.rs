@@ -14,7 +14,7 @@ use billing_proto::v1::{self, EntryKind, VoidReason, return_dates::Range};
 use billing_types::IdempotencyKey;
 use jiff::Timestamp;
 
-use super::ledger::{Known, attempts, began_at, lost, pending, recorded_at};
+use super::ledger::{attempts, began_at, lost, pending, recorded_at};
 use super::lines::{minor, money, newest};
 use super::matching::{Inferred, Target, entry_of, lacks_id};
 use super::search::timestamp;
@@ -44,10 +44,9 @@ const QUARTER_HOUR_MS: i64 = 900_000;
 pub fn steps<'a>(
     lines: &[&'a ExportLine],
     target: &Target<'_>,
-    known: &Known,
     now: Timestamp,
 ) -> Vec<(&'a ExportLine, Step)> {
-    let planner = Planner::new(lines, target, known.has_later_news, now);
+    let planner = Planner::new(lines, target, now);
     let (statuses, mut backs): (Vec<&ExportLine>, Vec<&ExportLine>) =
         lines.iter().partition(|line| line.status.is_of_payment());
     backs.sort_by_key(|line| {
@@ -57,9 +56,7 @@ pub fn steps<'a>(
         )
     });
     let latest = newest(&statuses);
-    let fault = contradiction(lines, &latest)
-        .or_else(|| planner.missing_money_back())
-        .or_else(|| planner.unaskable_second_id());
+    let fault = contradiction(lines, &latest).or_else(|| planner.missing_money_back());
     if let Some(message) = fault {
         let refuse = |line| (line, Step::Refuse(message.clone()));
         return lines.iter().copied().map(refuse).collect();
@@ -127,8 +124,6 @@ struct Planner<'a> {
     id: &'a str,
     lines: &'a [&'a ExportLine],
     target: &'a Target<'a>,
-    /// See [`Known::has_later_news`].
-    has_later_news: bool,
     now: Timestamp,
     /// Its newest entry.
     entry: Option<&'a EntryFacts>,
@@ -142,12 +137,7 @@ struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    fn new(
-        lines: &'a [&'a ExportLine],
-        target: &'a Target<'a>,
-        has_later_news: bool,
-        now: Timestamp,
-    ) -> Planner<'a> {
+    fn new(lines: &'a [&'a ExportLine], target: &'a Target<'a>, now: Timestamp) -> Planner<'a> {
         let id = lines[0].payment_id.as_str();
         let state = target.state;
         let attempt = attempts(state)
@@ -175,7 +165,6 @@ impl<'a> Planner<'a> {
             id,
             lines,
             target,
-            has_later_news,
             now,
             entry: repeat.or(first),
             is_unnamed: first.is_some_and(|entry| entry.id.as_str() != id)
@@ -258,16 +247,6 @@ impl<'a> Planner<'a> {
             .is_some_and(|entry| entry.void_reason == VoidReason::SecondId)
     }
 
-    /// Refuses a second id that an older cluster would count as further money.
-    fn unaskable_second_id(&self) -> Option<Message> {
-        (!self.has_later_news && self.is_second_id()).then(|| {
-            Message::new(
-                "its attempt has paid under another id",
-                "finish the upgrade of the cluster, which then asks whether both are one payment",
-            )
-        })
-    }
-
     /// The entry of the payment, if it counts.
     fn held(&self) -> Option<&EntryFacts> {
         self.entry.filter(|_| !self.is_lost())
@@ -309,9 +288,7 @@ impl<'a> Planner<'a> {
             at = at.max(date.earliest);
         }
         match [at, date.earliest, date.latest].map(SystemTime::try_from) {
-            [Ok(at), Ok(first), Ok(last)] if is_day && self.has_later_news => {
-                news.at(at).day(first, last)
-            }
+            [Ok(at), Ok(first), Ok(last)] if is_day => news.at(at).day(first, last),
             [Ok(at), ..] => news.at(at),
             _ => news,
         }
@@ -717,16 +694,14 @@ impl<'a> Planner<'a> {
                     contradicts,
                 )
             });
-            let verifies = self.has_later_news && known.is_typed && !known.struck;
+            let verifies = known.is_typed && !known.struck;
             let is_news = is_newer || verifies || known.amount != amount;
             return (!is_news).then(|| Step::Skip(RECORDED.to_owned()));
         }
         let in_file =
             |back: &EntryFacts| self.lines.iter().any(|of| of.return_id == back.id.as_str());
-        let unsure = same_kind().find(|back| {
-            let is_unasked = back.is_typed && !self.has_later_news;
-            !back.struck && (is_unasked || back.id.as_str() == derived) && !in_file(back)
-        })?;
+        let unsure = same_kind()
+            .find(|back| !back.struck && back.id.as_str() == derived && !in_file(back))?;
         let ids = self.lines.iter().filter(|of| of.status == line.status);
         let is_only_one = ids
             .map(|of| &of.return_id)

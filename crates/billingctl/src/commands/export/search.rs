@@ -12,11 +12,11 @@ use jiff::Timestamp;
 use crate::failure::Problem;
 
 /// Returns each name with each invoice that has it as a payment's id or as a reference. Waits while
-/// the node indexes its archive. None: the node is older than 0.8, and has no such index.
+/// the node indexes its archive.  
 pub async fn invoices_of<'a>(
     client: &Client,
     names: &[&'a str],
-) -> Result<Option<Vec<(&'a str, String)>>, Problem> {
+) -> Result<Vec<(&'a str, String)>, Problem> {
     let mut all = Vec::new();
     for names in names.chunks(PAGE_MAX) {
         let request = FindInvoiceIdsRequest {
@@ -25,9 +25,7 @@ pub async fn invoices_of<'a>(
         };
         let mut unindexed_before = 0;
         let found = loop {
-            let Some(response) = client.find_invoice_ids(request.clone()).await? else {
-                return Ok(None);
-            };
+            let response = client.find_invoice_ids(request.clone()).await?;
             // Each call makes the node index further records.
             match response.unindexed_records {
                 0 => break response.found,
@@ -46,7 +44,7 @@ pub async fn invoices_of<'a>(
             }),
         );
     }
-    Ok(Some(all))
+    Ok(all)
 }
 
 /// Returns the index of the first audit record from this time on, by a binary search.

@@ -29,11 +29,7 @@ use crate::{
     },
     failure::{Exit, Problem, or_rejection},
     invoices::{Broken, read_payments},
-    output::{
-        Card,
-        invoice::{id, payments},
-        json::object,
-    },
+    output::{Card, invoice::id, json::object},
     refusal::{Message, explained},
     text::{counted, counted_was, quoted},
 };
@@ -162,10 +158,8 @@ pub async fn run(
     let struck_payments: Vec<_> = payments.extract_if(.., is_struck).collect();
     for payment in struck_payments {
         let state = cluster.invoice(&payment.invoice_id).await?;
-        let next = match entry::correcting_command(&state, &payment.reference) {
-            Some(command) => format!("if it counts after all: {command}"),
-            None => "if it counts again: billingctl invoice paid ID --reference TEXT".to_owned(),
-        };
+        let command = entry::correcting_command(&state, &payment.reference);
+        let next = format!("if it counts after all: {command}");
         let message = Message::new(was_struck(&payment.reference), next);
         report.refuse(&mut reporter, payment, message);
     }
@@ -363,7 +357,7 @@ async fn known_references(cluster: &Cluster, new: &[Transfer]) -> Result<KnownRe
                 known.struck.insert((id(&state), reference.clone()));
             }
         }
-        for reference in payments(&state) {
+        for reference in &state.charge_references {
             if wanted.contains(reference.as_str()) {
                 known.paid_by.insert(reference.clone(), id(&state));
             }

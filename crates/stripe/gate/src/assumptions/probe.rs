@@ -38,7 +38,6 @@ const REPEATS_MAX: u32 = 5;
 
 /// The currency and the payment methods of a check's test payments.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct CheckOptions {
     pub currency: Currency,
     /// For `keyed_http`: a test payment method that is charged. Stripe has its own test cards.
@@ -62,7 +61,6 @@ impl CheckOptions {
 
 /// Why a check did not begin.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum CheckError {
     #[error(
         "this check makes payments, so it takes only a test key and no --live: nothing was sent"

@@ -9,7 +9,6 @@ const NOT_CHECKED: &str = "how long keys are kept, how late a request can arrive
 
 /// The result of [`check_assumptions`](super::check_assumptions).
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct CheckReport {
     /// The name of the profile.
     pub provider: String,
@@ -21,7 +20,6 @@ pub struct CheckReport {
 
 /// One assumption, and what its experiment has shown.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct CheckRow {
     pub name: &'static str,
     pub statement: &'static str,
@@ -33,7 +31,6 @@ pub struct CheckRow {
 /// Whether an assumption holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum AssumptionVerdict {
     Ok,
     /// The provider did the opposite.

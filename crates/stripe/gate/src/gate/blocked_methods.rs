@@ -106,16 +106,13 @@ impl Gate {
         }
         let recorded = job.ledger.balance(&job.bill.invoice).await;
         let recorded = recorded.map_err(|failure| self.cannot_check_method(job, failure))?;
-        // Before release 5 the ledger does not show retries, so no operator could lift a block.
-        let Some(collection) = &recorded.collection else {
-            return Ok(None);
-        };
+        let retried_at_ms = retried_at_ms(&recorded.collection.unwrap_or_default());
         for suspect in history.suspects.values() {
             let found = self.condemnations(job.ledger, suspect).await;
             let standing = found
                 .map_err(|why| self.cannot_check_method(job, why))?
                 .into_iter()
-                .find(|found| !found.is_lifted(history.succeeded_at, retried_at_ms(collection)));
+                .find(|found| !found.is_lifted(history.succeeded_at, retried_at_ms));
             if let Some(Condemnation { what, .. }) = standing {
                 let payment = &suspect.payment;
                 return Ok(Some(format!(

@@ -24,7 +24,6 @@ use crate::provider::{CallContext, ChargeParams, ProviderAnswer, Refusal};
 
 /// What became of a payment object that the gate had to cancel.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Closed {
     /// It can never be paid, and the ledger has recorded that.
     Cancelled,
@@ -128,10 +127,8 @@ impl Gate {
         other: Option<Charged>,
     ) -> Result<(), Finding> {
         let recorded = self.read_balance(job).await?;
-        let Some(read) = recorded.invoice.as_ref() else {
-            return Ok(()); // This ledger keeps no balances, so the amount cannot change.
-        };
-        let finding = match open_attempt_of(job, read) {
+        let read = recorded.invoice.unwrap_or_default();
+        let finding = match open_attempt_of(job, &read) {
             Some(open) if !open.withdrawn || !rule!(WithdrawnAttemptNeverSent) => return Ok(()),
             Some(_) => {
                 let sole = !job.attempt.taken_over;
@@ -150,11 +147,11 @@ impl Gate {
     }
 
     /// Whether the ledger shows the attempt as still open and not withdrawn. False if the ledger
-    /// cannot be read. True for a ledger without balances, which shows no attempt.
+    /// cannot be read.
     pub(super) async fn may_send_again(&self, job: &ChargeJob<'_, impl LedgerPort>) -> bool {
         let read = self.read_balance(job).await;
         read.is_ok_and(|recorded| {
-            recorded.invoice.is_none_or(|read| {
+            recorded.invoice.is_some_and(|read| {
                 open_attempt_of(job, &read).is_some_and(|open| !open.withdrawn)
                     || !rule!(WithdrawnAttemptNeverSent)
             })
@@ -316,7 +313,7 @@ impl Gate {
         let step = settle_step(&attempt.key, FencingToken::NONE, declined);
         let report = self.unpaid_report(step, refusal.cause, refusal.method.clone());
         match ledger.report_unpaid(report).await {
-            // Rejected: another gate has ended the attempt, or the cluster is not upgraded yet.
+            // Rejected: another gate has ended the attempt.
             Ok(_) | Err(Failure::Rejected(_)) => Ok(()),
             Err(failure) => Err(format!("cannot record the decline: {failure}")),
         }

@@ -17,7 +17,6 @@ use crate::provider::{ChargeDetails, ChargeParams, ReadQuery};
 
 /// What a payment form needs. The secret must be neither stored nor logged, so `Debug` hides it.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct PaymentForm {
     pub object: ObjectId,
     pub client_secret: String,

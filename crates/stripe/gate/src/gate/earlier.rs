@@ -36,7 +36,6 @@ const SEARCH_AGE_MAX: Duration = Duration::from_secs(30);
 
 /// What a search of one customer's payments has shown about an invoice.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum PayerPayments {
     /// The ledger lacked no payment, and none is running.
     Nothing,
@@ -371,23 +370,6 @@ impl Gate {
             };
         }
         let needs_operator = |why| self.put_off(job, ObstacleKind::OtherPaymentUnrecorded, why);
-        if let PayerMatch::OtherCustomer(other) = &payer
-            && recorded.journal.is_none()
-            && !found.is_returned_by(&[ReturnKind::Dispute])
-        {
-            return Err(needs_operator(format!(
-                "{id} names this invoice, but {} has made it, and not {}: finish the cluster's upgrade, and it asks whether that counts",
-                other.provider_id,
-                job.customer.unwrap_or(job.bill.customer.as_str())
-            )));
-        }
-        if recorded.balance.is_none() {
-            return if found.is_returned_by(&[ReturnKind::Dispute]) {
-                Ok(Learned::Nothing)
-            } else {
-                Err(Finding::ChargedEarlier(charged.clone()))
-            };
-        }
         if is_understated(&recorded, charge) {
             let paid = Money::new(charge.amount_minor, charge.currency);
             let why = format!(
@@ -427,9 +409,6 @@ impl Gate {
         recorded: &v1::InvoiceBalance,
         found: &FoundPayment,
     ) -> Result<bool, Finding> {
-        if recorded.journal.is_none() {
-            return Ok(false);
-        }
         let invoice = &job.bill.invoice;
         let target = PaymentTarget::new(invoice, recorded.clone(), invoice.as_str());
         let ignored = self.record_as(job.ledger, job.lease.token(), &target, found);

@@ -33,7 +33,7 @@ pub(super) enum IgnoreReason {
     Struck,
     Live,
     Pending,
-    /// The ledger cannot ask about the payment, because it keeps no journals yet.
+    /// The ledger cannot ask about the payment, because it lacks the invoice.
     OtherCustomer,
     /// The payment names another customer, and the invoice has got a finding instead of an entry.
     OtherDebt,
@@ -50,7 +50,7 @@ impl IgnoreReason {
             IgnoreReason::Pending => "the payment has not succeeded yet",
             IgnoreReason::OtherDebt => "the payment names another customer",
             IgnoreReason::OtherCustomer => {
-                "another customer has made the payment, and the cluster is not upgraded yet"
+                "another customer has made the payment, and the ledger lacks the invoice"
             }
         }
     }
@@ -268,9 +268,6 @@ impl Gate {
             && let Some(struck) = struck_id(recorded, charge)
         {
             // An operator can undo a strike, and a win brings back a payment that the bank took.
-            if recorded.journal.is_none() {
-                return Ok(Some(IgnoreReason::Struck));
-            }
             let id = Reference::new(struck).map_err(unusable)?;
             let changed = self.record_returns(ledger, invoice, recorded, &id, found);
             return Ok(changed.await?.is_none().then_some(IgnoreReason::Struck));
@@ -280,11 +277,11 @@ impl Gate {
                 .await?;
             return Ok(Some(IgnoreReason::OtherDebt));
         }
-        let has_journal = recorded.journal.is_some();
-        if known.is_none() && !has_journal && matches!(target.payer, PayerMatch::OtherCustomer(_)) {
+        let has_invoice = recorded.invoice.is_some();
+        if known.is_none() && !has_invoice && matches!(target.payer, PayerMatch::OtherCustomer(_)) {
             return Ok(Some(IgnoreReason::OtherCustomer));
         }
-        let paid_by = target.payer.news(recorded, charge).filter(|_| has_journal);
+        let paid_by = target.payer.news(recorded, charge).filter(|_| has_invoice);
         let undone = id_among(&read.struck_references, charge);
         let id =
             Reference::new(known.or(undone).unwrap_or(charge.reference())).map_err(unusable)?;
@@ -393,8 +390,7 @@ impl Gate {
         Ok(changed.await?.unwrap_or(status))
     }
 
-    /// Reads the refunds and disputes of each recorded payment, and records the changes. A
-    /// ledger without journals takes none for a struck payment.
+    /// Reads the refunds and disputes of each recorded payment, and records the changes.
     pub(super) async fn update_returns(
         &self,
         ledger: &impl LedgerPort,
@@ -403,7 +399,7 @@ impl Gate {
     ) -> Result<(), EventError> {
         let payments = entries(recorded)
             .filter(|entry| entry.kind() == v1::EntryKind::Payment && !is_disowned(entry));
-        for payment in payments.filter(|payment| !payment.struck || recorded.journal.is_some()) {
+        for payment in payments {
             let found = self.look_up_payment(&payment.entry_id).await;
             if let Some(found) = found.map_err(try_later)? {
                 let id = Reference::new(&payment.entry_id).map_err(unusable)?;
@@ -497,9 +493,9 @@ async fn record_new(
     }
 }
 
-/// Sends the entry to the ledger. Uses `RecordEntry`, which older clusters know too, unless the
-/// entry needs the further fields of `RecordMoney`, or has a customer to compare. A long list of
-/// other invoices takes several commands.
+/// Sends the entry to the ledger. Uses `RecordEntry`, unless the entry needs the further fields of
+/// `RecordMoney`, or has a customer to compare. A long list of other invoices takes several
+/// commands.
 async fn send_entry(
     ledger: &impl LedgerPort,
     entry: &RecordEntry,

@@ -15,7 +15,7 @@ use crate::transactions::ProviderCharge;
 
 impl Gate {
     /// Stores `what` about the charge as the invoice's finding at this provider account. Only logs
-    /// it if the ledger keeps no findings, or refuses this one. Safe to repeat.
+    /// it if the ledger lacks the invoice, or refuses the finding. Safe to repeat.
     pub(super) async fn report_finding(
         &self,
         ledger: &impl LedgerPort,

@@ -108,10 +108,10 @@ impl Gate {
     }
 }
 
-/// Whether the ledger keeps a journal, and still asks for the job's amount. If the attempt was
+/// Whether the ledger still asks for the job's amount. If the attempt was
 /// withdrawn, the next step of the charge finds that.
 pub(super) fn is_guarded<L>(job: &ChargeJob<'_, L>, recorded: &v1::InvoiceBalance) -> bool {
     let read = recorded.invoice.as_ref();
     let open = read.and_then(|read| open_attempt_of(job, read));
-    recorded.journal.is_some() && open.is_some_and(|open| !open.withdrawn)
+    open.is_some_and(|open| !open.withdrawn)
 }

@@ -15,7 +15,6 @@ use crate::transactions::BooksError;
 
 /// Why a job's call has no invoice id. Nothing was charged.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum InstalmentError {
     /// The call's metadata gives no id.
     #[error("{0}")]

@@ -19,7 +19,7 @@ const CALLER_WAIT_MAX: Duration = Duration::from_secs(12 * 3_600);
 impl Gate {
     /// Returns the waits between the attempts after this refusal: the profile's, or shorter ones if
     /// only the invoice's application retries. The ledger keeps those retries within the card
-    /// networks' limits. Before release 5 it cannot, so the profile's waits stay.
+    /// networks' limits.  
     pub(super) async fn retry_schedule(
         &self,
         ledger: &impl LedgerPort,
@@ -36,10 +36,8 @@ impl Gate {
             return schedule;
         }
         let recorded = ledger.balance(&attempt.key.invoice).await;
-        let caller_retries = recorded.is_ok_and(|recorded| {
-            recorded.collection.is_some()
-                && recorded.order.is_some_and(|order| order.caller_retries)
-        });
+        let caller_retries =
+            recorded.is_ok_and(|recorded| recorded.order.is_some_and(|order| order.caller_retries));
         if caller_retries {
             let longest = waits::bounded(CALLER_WAIT_MAX);
             schedule.resize(RETRY_WAITS_MAX, longest);

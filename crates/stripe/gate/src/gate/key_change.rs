@@ -36,7 +36,6 @@ pub struct AccountEvidence {
 
 /// Why the gate keeps its key. Never contains a key.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum KeyChangeError {
     /// A gate would not start with this key, for example because it is of the other mode.
     #[error(transparent)]

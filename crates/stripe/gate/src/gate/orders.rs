@@ -18,7 +18,6 @@ use crate::provider::{
 
 /// Why the gate has no default payment method of a customer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum NoDefaultMethod {
     Missing(String),
     UnknownCustomer(String),

@@ -24,7 +24,6 @@ pub struct StatedPayer<'a> {
 
 /// How the customer of a payment compares with the present and former payers of its invoice.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum PayerMatch {
     /// There is nothing to compare: a guest has paid, the metadata names a payer, the payer has no
     /// id at the provider, or the ledger has decided about the payment.

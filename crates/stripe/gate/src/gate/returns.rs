@@ -1,8 +1,6 @@
 //! Tells the ledger what the provider shows about a recorded payment: its refunds and disputes
 //! (together: its returns), that it is a bank debit, or that it has failed. Each is a fact of its
 //! own, so the gate reports it even if an operator has struck the payment or the return.
-//!
-//! A ledger without journals takes only refunds and lost disputes, and a strike for their reversal.
 
 use billing_proto::{Failure, convert, v1};
 use billing_types::{
@@ -47,7 +45,7 @@ impl Gate {
         let FoundPayment {
             charge, returns, ..
         } = found;
-        // If the payment has only just created the invoice, a read shows whether it has a journal.
+        // If the payment has only just created the invoice, a read shows its journal.
         let is_new = recorded.invoice.is_none() && (found.is_debit || !returns.is_empty());
         let recorded = if is_new {
             &read_or_empty(ledger, invoice).await?
@@ -177,14 +175,6 @@ impl<'a, L: LedgerPort> PaymentReporter<'a, L> {
             .is_some_and(|payment| payment.void_reason() != v1::VoidReason::Unspecified)
     }
 
-    /// Whether the entry counts, or an undo can make it count again.
-    fn may_count(&self, entry: &v1::Entry) -> bool {
-        match self.recorded.journal {
-            Some(_) => entry.void_reason() != v1::VoidReason::Reversed,
-            None => !entry.struck,
-        }
-    }
-
     /// Whether the ledger has a return of this kind that the provider may have reversed, and that
     /// `listed` lacks.
     fn has_unlisted(&self, kind: v1::EntryKind, listed: &[ProviderReturn]) -> bool {
@@ -193,7 +183,7 @@ impl<'a, L: LedgerPort> PaymentReporter<'a, L> {
             .filter(|_| kind == v1::EntryKind::Dispute);
         entries(self.recorded)
             .filter(|entry| entry.kind() == kind && entry.payment_id == self.payment.as_str())
-            .filter(|entry| self.may_count(entry))
+            .filter(|entry| may_count(entry))
             .map(|entry| entry.entry_id.as_str())
             .chain(open)
             .any(|id| listed.iter().all(|back| back.id.as_str() != id))
@@ -202,7 +192,7 @@ impl<'a, L: LedgerPort> PaymentReporter<'a, L> {
     async fn open_dispute(&mut self, dispute: &ProviderReturn) -> Result<(), Failure> {
         let is_known = self.entry_of(dispute).is_some()
             || self.open_disputes().any(|id| id == dispute.id.as_str());
-        if is_known || self.recorded.journal.is_none() {
+        if is_known {
             return Ok(());
         }
         let Ok(amount) = AmountMinor::new(dispute.amount_minor) else {
@@ -248,7 +238,7 @@ impl<'a, L: LedgerPort> PaymentReporter<'a, L> {
 
     async fn debit(&mut self) -> Result<(), Failure> {
         let payment = self.entry(self.payment.as_str());
-        if payment.is_some_and(|payment| payment.is_debit) || self.recorded.journal.is_none() {
+        if payment.is_some_and(|payment| payment.is_debit) {
             return Ok(());
         }
         ignore_refusal(self.report(PaymentNews::IsDebit, None).await)
@@ -287,7 +277,7 @@ impl<'a, L: LedgerPort> PaymentReporter<'a, L> {
         amount: AmountMinor,
     ) -> Result<(), Failure> {
         let is_lower = amount.get() < known.amount_minor.unsigned_abs();
-        if !is_lower || !counts(known) || self.recorded.journal.is_none() {
+        if !is_lower || !counts(known) {
             return Ok(());
         }
         self.may_have_changed = true;
@@ -310,13 +300,7 @@ impl<'a, L: LedgerPort> PaymentReporter<'a, L> {
             ReturnKind::Refund => PaymentNews::RefundFailed { id },
             ReturnKind::Dispute => PaymentNews::DisputeWon { id },
         };
-        if self.recorded.journal.is_none() {
-            if counts && let Some((id, evidence)) = news.reversal(self.payment) {
-                self.status = Some(self.ledger.strike(self.invoice, id, &evidence).await?);
-            }
-            return Ok(());
-        }
-        if known.is_some_and(|entry| !self.may_count(entry)) {
+        if known.is_some_and(|entry| !may_count(entry)) {
             return Ok(());
         }
         let sent = self.report(news, None).await;
@@ -385,4 +369,9 @@ pub(super) fn ignore_refusal(sent: Result<(), Failure>) -> Result<(), Failure> {
         }
         sent => sent,
     }
+}
+
+/// Whether the entry counts, or an undo can make it count again.
+fn may_count(entry: &v1::Entry) -> bool {
+    entry.void_reason() != v1::VoidReason::Reversed
 }

@@ -107,7 +107,7 @@ impl Gate {
 
     /// Returns the wait after a failed request: as long as passing problems have held the invoice
     /// up without a break, between `OUTAGE_WAIT_MIN` and `max`. So the wait doubles during an
-    /// outage. Returns `max` if the ledger does not say how long that is.
+    /// outage. Returns `max` if the ledger cannot be read.
     pub(super) async fn outage_wait(
         &self,
         ledger: &impl LedgerPort,

@@ -176,7 +176,6 @@ impl ProviderCall<'_> {
 
 /// A GET request to the provider.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ReadQuery {
     /// With its query, escaped as in a URL.
     pub path: String,
@@ -219,7 +218,6 @@ impl ReadQuery {
 
 /// The answer to a [`ReadQuery`]. `Debug` hides the body, which has personal data and secrets.
 #[derive(Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ProviderRead {
     pub status: StatusCode,
     pub body: serde_json::Value,
@@ -388,7 +386,6 @@ pub struct FailedCharge {
 
 /// A refusal in the provider's own words.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ProviderError {
     /// The number of the refused attempt.
     pub attempt: u32,

@@ -3,16 +3,14 @@
 
 use std::time::Duration;
 
-use billing_gate::{BegunAttempt, Endpoint, Gate, LedgerPort, LocalLedger, Receipt};
-use billing_proto::Failure;
+use billing_gate::{Endpoint, Gate, LocalLedger, Receipt};
 use billing_types::{
-    AttemptOutcome, Command, Detail, Evidence, FencingToken, IdempotencyKey, InvoiceId,
-    InvoiceStatus as Status, ObjectId, Reference, RetryInvoice, StrikePayment, Terms, WallTime,
+    Command, Evidence, InvoiceStatus as Status, Reference, RetryInvoice, StrikePayment, WallTime,
 };
 
 use crate::earlier::{BY_CARD, invoiced};
 use crate::proxy::{Proxy, Script};
-use crate::world::{Desk, VISA, World, id, summary};
+use crate::world::{VISA, World, id};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -385,82 +383,4 @@ async fn the_cache_hides_no_dispute_and_no_later_payment() {
         collect(&world, &gate).await,
         (Status::Paid, vec![400, 600, 600])
     );
-}
-
-/// A program that implements only the methods of the released `LedgerPort`.
-struct Released<'a>(&'a Desk);
-
-impl LedgerPort for Released<'_> {
-    async fn begin(
-        &self,
-        invoice: &InvoiceId,
-        token: FencingToken,
-        terms: &Terms,
-    ) -> Result<BegunAttempt, Failure> {
-        self.0.begin(invoice, token, terms).await
-    }
-
-    async fn attach(
-        &self,
-        invoice: &InvoiceId,
-        token: FencingToken,
-        object: &ObjectId,
-    ) -> Result<ObjectId, Failure> {
-        self.0.attach(invoice, token, object).await
-    }
-
-    async fn settle(
-        &self,
-        invoice: &InvoiceId,
-        token: FencingToken,
-        key: &IdempotencyKey,
-        outcome: AttemptOutcome,
-    ) -> Result<Status, Failure> {
-        self.0.settle(invoice, token, key, outcome).await
-    }
-
-    async fn postpone(
-        &self,
-        invoice: &InvoiceId,
-        token: FencingToken,
-        reason: &Detail,
-        retry_in: Duration,
-    ) -> Result<Status, Failure> {
-        self.0.postpone(invoice, token, reason, retry_in).await
-    }
-}
-
-#[tokio::test]
-async fn a_ledger_that_cannot_ask_neither_counts_nor_charges_over_another_customers_payment() {
-    let (world, _, gate) = invoiced(false).await;
-    let stranger = world.customer("").await;
-    pay(&world, &stranger, 1500, "").await;
-    let held = world.lease("inv-1");
-    gate.charge(&Released(&world.desk), &held, &held.bill, None)
-        .await;
-    world.assert_reason("inv-1", &stranger);
-    assert_ne!(world.status("inv-1"), Status::Paid);
-    assert_eq!(world.amounts(), [1500]);
-}
-
-#[tokio::test]
-async fn a_port_without_balances_charges_and_hands_a_part_payment_to_an_operator() {
-    for (paid, expected, at_provider) in [
-        (0, "charged: PAID", 1500),
-        (400, "charged earlier: REVIEW", 400),
-        (1500, "charged earlier: PAID", 1500),
-    ] {
-        let (world, customer, gate) = invoiced(false).await;
-        if paid > 0 {
-            pay(&world, &customer, paid, "").await;
-        }
-        let held = world.lease("inv-1");
-        let outcome = gate
-            .charge(&Released(&world.desk), &held, &held.bill, None)
-            .await;
-        assert_eq!(
-            (summary(&outcome).as_str(), world.amounts()),
-            (expected, vec![at_provider])
-        );
-    }
 }

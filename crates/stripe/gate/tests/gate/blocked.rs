@@ -53,8 +53,10 @@ impl Shop {
         let mut config = self.world.config("");
         self.proxy
             .configure(&mut config, "stripe", &self.customer, &self.method);
-        let mut looks = LookSettings::default();
-        looks.skip_charges_api = true;
+        let looks = LookSettings {
+            skip_charges_api: true,
+            ..LookSettings::default()
+        };
         Gate::with_looks(self.world.env.clone(), config, looks).expect("a gate")
     }
 

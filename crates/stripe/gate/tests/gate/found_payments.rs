@@ -91,8 +91,10 @@ async fn the_newest_payments_show_a_guests_list() {
             provider_customer: Some(customer),
             payment_method: VISA.to_owned(),
         });
-        let mut looks = LookSettings::default();
-        looks.read_newest_payments = true;
+        let looks = LookSettings {
+            read_newest_payments: true,
+            ..LookSettings::default()
+        };
         let gate = Gate::with_looks(world.env.clone(), config, looks).expect("a gate");
         pay(&world, GUEST, text, amount, BY_CARD).await;
         world.run(&gate, "inv-1").await;

@@ -22,7 +22,6 @@ use crate::source::Source;
 
 /// What may explain a difference between the due rows and the user's own accounts.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Unread {
     /// The rows that are due now or later.
     pub open: Totals,

@@ -5,7 +5,6 @@ use crate::row::Debt;
 
 /// The outcome of `on_paid` for one invoice in a copy of the database.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Trial {
     pub invoice_id: String,
     /// The payment that was made up.
@@ -22,7 +21,6 @@ pub struct Trial {
 
 /// Some rows of one table. Each value is cut to 128 characters.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct TrialTable {
     pub name: String,
     pub has_invoices: bool,
@@ -34,7 +32,6 @@ pub struct TrialTable {
 
 /// Why a trial shows a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RowRole {
     /// A row before `on_paid`. The next row is the same one after it.
     Before,
@@ -66,7 +63,6 @@ impl RowRole {
 
 /// A way in which `on_paid` falls short of the application's own booking.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Difference {
     pub kind: DifferenceKind,
     pub table: Option<String>,
@@ -77,7 +73,6 @@ pub struct Difference {
 
 /// The kinds of differences, the gravest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum DifferenceKind {
     /// The copy has kept a change after the rollback.
     NotRolledBack,

@@ -253,7 +253,6 @@ impl RunningCall {
                 self.worker.tally.account.note_error(&why);
                 (Reason::Unavailable, why)
             }
-            Err(other) => (Reason::Unavailable, format!("{other:?}")),
         };
         Err(ApiError::new(reason, why))
     }

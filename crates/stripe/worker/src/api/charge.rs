@@ -124,9 +124,6 @@ impl RunningCall {
                     slot.replace(taken);
                     ChargeEvent::GotSlot { has_waited }
                 }
-                ChargeAction::ReadRelease => {
-                    ChargeEvent::ReleaseRead(self.client().ledger(false).await?.release)
-                }
                 ChargeAction::ReadCustomer => {
                     ChargeEvent::CustomerRead(self.method_at_provider(call, invoice).await?)
                 }

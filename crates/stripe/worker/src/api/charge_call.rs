@@ -8,7 +8,6 @@ use billing_types::{
 
 /// What a customer owes under one invoice id, before payments, transfers and credit notes.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Debt {
     pub invoice: InvoiceId,
     /// The provider's id of the customer.
@@ -61,7 +60,6 @@ impl Mandate {
 
 /// A request to charge an invoice once.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct ChargeCall {
     pub debt: Debt,
     /// The payment method. `None`: the customer's default at the provider.
@@ -129,7 +127,6 @@ impl ChargeCall {
 
 /// The answer to a charge call that has succeeded.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Charged {
     /// The invoice, which is PAID, or WAITING for a bank debit.
     pub invoice: v1::InvoiceBalance,

@@ -4,8 +4,7 @@
 //! driver performs it, and reports the result as a [`ChargeEvent`] to [`ChargeState::apply`]. A
 //! first charge of a new invoice takes these actions:
 //!
-//! `LockInvoice`, `WaitForSlot`, `ReadRelease` or `ReadCustomer` (both in a cluster before
-//! release 4), `Request`, `AttemptGranted`, `Answer`.
+//! `LockInvoice`, `WaitForSlot`, `Request`, `AttemptGranted`, `Answer`.
 //!
 //! The state only keeps a call from needless work. The ledger and the gate keep it from a second
 //! charge.
@@ -15,7 +14,7 @@ mod tests;
 
 use billing_client::v1;
 use billing_explain::facts::InvoiceFacts;
-use billing_types::{InvoiceStatus, MethodId, Owner, release};
+use billing_types::{InvoiceStatus, MethodId, Owner};
 
 use super::charge_call::{ChargeCall, Debt};
 use super::error::{ApiError, Reason};
@@ -34,8 +33,6 @@ pub struct ChargeState {
     has_read_customer: bool,
     /// The call has searched the provider for the invoice's payments, and recorded them.
     has_searched: bool,
-    /// The ledger's release, if the last action has read it.
-    release: Option<u32>,
     /// The call's requests that the ledger has granted, or whose result the call does not know.
     requests: u32,
     /// The newest attempt that had ended at the read before the call's last granted request.
@@ -76,8 +73,6 @@ pub enum ChargeAction {
     LockInvoice,
     /// Takes a slot among the worker's concurrent charges.
     WaitForSlot,
-    /// Reads the ledger's release: the version of the rules that all nodes apply.
-    ReadRelease,
     /// Reads the customer and their default payment method at the provider.
     ReadCustomer,
     /// Asks the ledger for an attempt for this debt, unless the call's time is over.
@@ -102,7 +97,6 @@ pub enum ChargeEvent {
     GotSlot {
         has_waited: bool,
     },
-    ReleaseRead(u32),
     /// The provider knows the customer, and this is the method to charge.
     CustomerRead(MethodId),
     /// The ledger has granted the request. `after` is the newest attempt that had ended at the last
@@ -130,7 +124,7 @@ impl ChargeEvent {
             Self::Locked { has_waited } | Self::GotSlot { has_waited } => *has_waited,
             // A request is compared by the ledger, and an attempt reads the invoice under its
             // lease.
-            Self::ReleaseRead(_) | Self::RequestGranted { .. } => false,
+            Self::RequestGranted { .. } => false,
             Self::DebtStated
             | Self::CustomerRead(_)
             | Self::RequestGotNoAttempt
@@ -139,13 +133,6 @@ impl ChargeEvent {
             | Self::Paused { .. } => true,
         }
     }
-}
-
-/// Whether a call reads the customer at the provider before its request.
-enum CustomerRead {
-    Needed,
-    NotNeeded,
-    DependsOnRelease,
 }
 
 impl ChargeState {
@@ -162,7 +149,6 @@ impl ChargeState {
             phase: ChargePhase::Ready,
             has_read_customer: false,
             has_searched: false,
-            release: None,
             requests: 0,
             granted_after: None,
             progress: CallProgress {
@@ -227,17 +213,14 @@ impl ChargeState {
             ) => ChargeAction::LockInvoice,
             (ChargeStep::Request, ChargePermits::Lock) => ChargeAction::WaitForSlot,
             (ChargeStep::Request, ChargePermits::LockAndSlot) => {
-                match self.customer_read(call, invoice) {
-                    CustomerRead::Needed => ChargeAction::ReadCustomer,
-                    CustomerRead::DependsOnRelease => ChargeAction::ReadRelease,
-                    CustomerRead::NotNeeded => {
-                        self.check_requests_left(invoice)?;
-                        if may_act {
-                            ChargeAction::Request(debt)
-                        } else {
-                            pause
-                        }
-                    }
+                if self.must_read_customer(call, invoice) {
+                    return Ok(ChargeAction::ReadCustomer);
+                }
+                self.check_requests_left(invoice)?;
+                if may_act {
+                    ChargeAction::Request(debt)
+                } else {
+                    pause
                 }
             }
             (ChargeStep::Charge, ChargePermits::Lock | ChargePermits::LockAndSlot) => {
@@ -253,14 +236,12 @@ impl ChargeState {
 
     /// Moves to the state after `event`.
     pub fn apply(&mut self, event: ChargeEvent) {
-        // These two facts hold only for the decision that directly follows their event.
-        self.release = None;
+        // This fact holds only for the decision that directly follows its event.
         self.progress.got_no_attempt = false;
         match event {
             ChargeEvent::DebtStated => {}
             ChargeEvent::Locked { .. } => self.permits = ChargePermits::Lock,
             ChargeEvent::GotSlot { .. } => self.permits = ChargePermits::LockAndSlot,
-            ChargeEvent::ReleaseRead(release) => self.release = Some(release),
             ChargeEvent::CustomerRead(method) => {
                 self.has_read_customer = true;
                 self.progress.method = Some(method);
@@ -295,25 +276,11 @@ impl ChargeState {
     ///
     /// - The API has stated the invoice's debt, so an earlier call has dealt with the customer.
     /// - This is the first request for a new invoice. If the provider refuses to create the payment
-    ///   for the customer, the ledger takes the debt back. It does so since [`release::DEBTS`].
-    fn customer_read(&self, call: &ChargeCall, invoice: &InvoiceFacts) -> CustomerRead {
-        let is_needed = if self.has_read_customer {
-            false
-        } else if call.method.is_none() {
-            true
-        } else if invoice.bill.is_none() && self.requests == 0 {
-            let Some(release) = self.release else {
-                return CustomerRead::DependsOnRelease;
-            };
-            release < release::DEBTS
-        } else {
-            invoice.owner != Some(Owner::Api)
-        };
-        if is_needed {
-            CustomerRead::Needed
-        } else {
-            CustomerRead::NotNeeded
-        }
+    ///   for the customer, the ledger takes the debt back.
+    fn must_read_customer(&self, call: &ChargeCall, invoice: &InvoiceFacts) -> bool {
+        let is_first_request = invoice.bill.is_none() && self.requests == 0;
+        let knows_customer = is_first_request || invoice.owner == Some(Owner::Api);
+        !self.has_read_customer && (call.method.is_none() || !knows_customer)
     }
 
     /// Fails if the call has used up its requests.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use billing_client::{Failure, Rejection, v1};
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::{ModeConflict, PayerPayments, bill_of};
-use billing_types::{Bill, InvoiceId, InvoiceStatus, Owner, release};
+use billing_types::{Bill, InvoiceId, InvoiceStatus, Owner};
 
 use super::call::RunningCall;
 use super::charge_call::Debt;
@@ -43,9 +43,7 @@ impl RunningCall {
         id: InvoiceId,
         deferral: Option<v1::Deferral>,
     ) -> Result<InvoiceFacts, ApiError> {
-        if self.check_may_correct().await?.release < release::TOTALS {
-            return Err(needs_upgrade());
-        }
+        self.check_may_correct().await?;
         self.read_existing(&id).await?;
         let defer = v1::act_request::Action::Defer(v1::DeferAction::new(id.as_str(), deferral));
         let refusal = self.client().act(v1::ActRequest::new(defer)).await.err();
@@ -73,9 +71,6 @@ impl RunningCall {
         replaces_revision: u32,
     ) -> Result<InvoiceFacts, ApiError> {
         let ledger = self.check_may_correct().await?;
-        if ledger.release < release::DEBTS {
-            return Err(needs_upgrade());
-        }
         let mut invoice = self.read(&debt.invoice).await?;
         check_mode(&invoice, &self.gate().provider_account())?;
         // This comes before the read of the customer, because a table's customer ids need not be
@@ -133,7 +128,7 @@ impl RunningCall {
     ) -> Result<(), ApiError> {
         let ledger = self.client().ledger(false).await?;
         let conflict = ModeConflict::between(self.gate().is_live(), ledger.live);
-        if ledger.release < release::TOTALS || conflict == Some(ModeConflict::TestOnLive) {
+        if conflict == Some(ModeConflict::TestOnLive) {
             return Ok(());
         }
         let debt = invoice
@@ -219,9 +214,7 @@ impl RunningCall {
         id: InvoiceId,
         even_if_unknown: bool,
     ) -> Result<InvoiceFacts, ApiError> {
-        if self.check_may_correct().await?.release < release::DEBTS && even_if_unknown {
-            return Err(needs_upgrade());
-        }
+        self.check_may_correct().await?;
         let cancel = v1::CancelDebtRequest {
             invoice_id: id.to_string(),
             reason: CANCELLED_BY_API.to_owned(),
@@ -264,16 +257,11 @@ impl RunningCall {
     pub async fn record(self, mut action: v1::RecordAction) -> Result<InvoiceFacts, ApiError> {
         let entry = action.entry.get_or_insert_default();
         let id = InvoiceId::new(&entry.invoice_id)?;
-        let release = self.check_may_correct().await?.release;
-        if release >= release::DEBTS {
-            entry
-                .awaited
-                .get_or_insert_default()
-                .set_owner(v1::Owner::Api);
-        }
-        if action.even_if_paid && release < release::JOURNAL {
-            return Err(needs_upgrade());
-        }
+        self.check_may_correct().await?;
+        entry
+            .awaited
+            .get_or_insert_default()
+            .set_owner(v1::Owner::Api);
         let request = v1::ActRequest::new(v1::act_request::Action::Record(action));
         let refusal = match self.client().act(request).await {
             Ok(_) => return self.read_existing(&id).await,
@@ -290,11 +278,6 @@ impl RunningCall {
         };
         Err(refusal.about(&self.read(&id).await?))
     }
-}
-
-fn needs_upgrade() -> ApiError {
-    let why = "this call works once the upgrade of the cluster is finished";
-    ApiError::new(Reason::Unavailable, why)
 }
 
 /// Returns the recorded bill, if it has another customer than `debt`.

@@ -10,7 +10,6 @@ use billing_types::{InvoiceId, OutOfBounds};
 
 /// The kind of an [`ApiError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Reason {
     InvalidRequest,
     /// The customer is unknown, or has no payment method to charge.
@@ -54,7 +53,6 @@ pub enum Reason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[cfg_attr(feature = "program", derive(utoipa::ToSchema), schema(as = NextStep))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum CallerAdvice {
     RepeatCall,
     CallLater,
@@ -141,7 +139,6 @@ impl Reason {
 /// A call that has not succeeded.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{detail}")]
-#[non_exhaustive]
 pub struct ApiError {
     pub reason: Reason,
     /// The facts, for people.

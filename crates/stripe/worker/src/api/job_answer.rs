@@ -49,14 +49,6 @@ impl RunningCall {
         if keys.is_empty() {
             return Ok(intent);
         }
-        if invoice.message().collection.is_none() {
-            tracing::warn!(
-                invoice = invoice.invoice_id(),
-                ?keys,
-                "a call with other metadata gets an earlier payment; the cluster records that after its upgrade"
-            );
-            return Ok(intent);
-        }
         let report = v1::ReportRepeatRequest {
             invoice_id: invoice.invoice_id().to_owned(),
             digest: match call.details.description().filter(|_| !is_ours) {

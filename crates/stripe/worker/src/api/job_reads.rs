@@ -18,7 +18,6 @@ const DEBITS_WITHIN: Duration = Duration::from_secs(5);
 
 /// How a job wants Stripe's objects.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct AnswerForm {
     /// The job's version of Stripe's API. `None`: the account's own version.
     pub version: Option<HeaderValue>,

@@ -72,7 +72,7 @@ impl Announcer {
             setup: Some(setup),
             exits,
         };
-        // The run reports a cluster that does not answer, and an older node lacks the method.
+        // The run reports a cluster that does not answer.
         if let Err(failure) = worker.client.announce_worker(request).await {
             tracing::debug!(%failure, "cannot announce this worker");
         }

@@ -105,8 +105,7 @@ pub async fn print_last_line(worker: &Handle) {
     }
     let clock = &*worker.client.env().clock;
     let people = match within(clock, REPORT_WITHIN, worker.client.collection_report(false)).await {
-        // A cluster before release 5 has no report.
-        Some(Ok(report)) => report.as_ref().and_then(describe_needs),
+        Some(Ok(report)) => describe_needs(&report),
         Some(Err(_)) | None => Some("the cluster has not said which invoices need a person".into()),
     };
     if let Some(people) = people {

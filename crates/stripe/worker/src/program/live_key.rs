@@ -7,7 +7,7 @@ use billing_client::Client;
 use billing_env::doubled;
 use billing_gate::{Gate, KeyChangeError};
 
-use crate::admission::{Barred, barred};
+use crate::admission::barred;
 use crate::key_proof::prove_key;
 
 const WAIT_FIRST: Duration = Duration::from_millis(500);
@@ -50,8 +50,6 @@ async fn wait_for_proof(client: &Client, gate: &Gate) -> Result<(), KeyChangeErr
     loop {
         let why = match barred(client, gate.is_live()).await {
             Err(failure) => failure.to_string(),
-            // Such a cluster does not say through which account a payment went.
-            Ok(Some(old @ Barred::OldRelease(_))) => old.to_string(),
             Ok(_) => match prove_key(client, gate).await {
                 proved @ (Ok(()) | Err(KeyChangeError::OtherAccount(_))) => return proved,
                 Err(error) => error.to_string(),

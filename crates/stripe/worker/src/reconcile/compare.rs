@@ -46,7 +46,6 @@ const STRIPE_PROFILES: [&str; 2] = ["stripe", "stripe-charges"];
 
 /// How to compare. These are also flags of `billing-worker reconcile`.
 #[derive(Debug, PartialEq, Eq, clap::Args)]
-#[non_exhaustive]
 pub struct CompareOptions {
     /// Record the payments, refunds and disputes that the ledger lacks, and cancel the unpaid
     /// objects that it no longer needs. Moves no money.
@@ -123,14 +122,10 @@ pub async fn compare(
 
     // The ledger knows these objects at any age.
     let to_close = client.objects_to_close(Some(&gate.provider_account()));
-    let to_close: Vec<InvoiceId> = if judge.has_balances() {
-        to_close
-            .try_filter_map(async |object| Ok(object.invoice_id.parse().ok()))
-            .try_collect()
-            .await?
-    } else {
-        Vec::new()
-    };
+    let to_close: Vec<InvoiceId> = to_close
+        .try_filter_map(async |object| Ok(object.invoice_id.parse().ok()))
+        .try_collect()
+        .await?;
     let paid = recorded.in_period().map(|payment| &payment.invoice);
     let invoices: BTreeSet<_> = books.invoices().chain(paid).chain(&to_close).collect();
 
@@ -249,8 +244,7 @@ impl Comparison<'_> {
         }
         let mut fixed = Vec::new();
         case = self.settle(id, case, &mut fixed).await?;
-        let holds =
-            self.options.fix && self.judge.lost_since.is_some() && self.judge.has_journals();
+        let holds = self.options.fix && self.judge.lost_since.is_some();
         if holds && let Some(change) = self.judge.unsettled(&case) {
             let report = RepairAction::ReportLostChange(&change);
             self.repairer(id, &case).apply(&report).await?;
@@ -339,7 +333,7 @@ impl Comparison<'_> {
             failed_debits: self.books.failed_debits_of(id),
             lost_since,
         };
-        if !unpaid.may_show_change() || !self.judge.accepts_id(id) {
+        if !unpaid.may_show_change() {
             return Ok(None);
         }
         Ok(unpaid.lost_change(&history(self.client, id.as_str()).await?))
@@ -498,11 +492,8 @@ impl Comparison<'_> {
         Ok(None)
     }
 
-    /// Reads the invoice. Returns the default for an id that the ledger does not know or accept.
+    /// Reads the invoice. Returns the default for an id that the ledger does not know.
     async fn read_invoice(&self, id: &InvoiceId) -> anyhow::Result<InvoiceFacts> {
-        if !self.judge.accepts_id(id) {
-            return Ok(InvoiceFacts::default());
-        }
         match self.client.get_balance(id.as_str(), false).await {
             Err(Failure::Rejected(Rejection::NotFound { .. })) => Ok(InvoiceFacts::default()),
             read => Ok(read
@@ -695,8 +686,7 @@ impl Comparison<'_> {
             .map(|known| known.charge.created)
             .max();
         let is_unknown = ledger.bill.is_none();
-        let is_awaited = ledger.awaits_debt()
-            || (is_unknown && last_charged.is_some() && self.judge.can_await_debts());
+        let is_awaited = ledger.awaits_debt() || (is_unknown && last_charged.is_some());
         let is_recordable = self.options.fix && (ledger.source.is_some() || is_awaited || is_lost);
         let may_be_deposit = |ChargeWithReturns { charge, .. }: &ChargeWithReturns| {
             let is_result = self.options.fix && is_result_of(case.row.as_ref(), charge);

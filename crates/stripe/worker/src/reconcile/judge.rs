@@ -11,15 +11,12 @@ mod tests;
 
 use billing_client::v1;
 use billing_gate::{ChargeState, ReturnKind};
-use billing_types::release::{BALANCES, DEBTS, JOURNAL, TOTALS};
-use billing_types::{DisputeStage, InvoiceId, InvoiceStatus, ObjectId, Reference};
+use billing_types::{DisputeStage, InvoiceStatus, ObjectId, Reference};
 
 pub use self::repairs::{HOLD_FOR, RepairAction};
 use super::case::{ChargeWithReturns, InvoiceCase, Unmatched};
 use super::ledger::ComparedInvoice;
-use super::next_step::{
-    OperatorStep, SUBMIT_FOR_HOLD_ADVICE, loss_above_payment_advice, misplaced_payment_advice,
-};
+use super::next_step::{OperatorStep, loss_above_payment_advice, misplaced_payment_advice};
 use super::report::{Finding, FindingKind};
 
 /// Derives the findings and repairs of each [`InvoiceCase`]. Its fields are the facts that all
@@ -34,27 +31,6 @@ pub struct InvoiceJudge {
 }
 
 impl InvoiceJudge {
-    /// Whether the ledger records part payments and refunds. False until every node is upgraded.
-    pub fn has_balances(&self) -> bool {
-        self.ledger.release >= BALANCES
-    }
-
-    /// Whether a payment or a hold can wait for its debt. False until every node is upgraded.
-    pub fn can_await_debts(&self) -> bool {
-        self.ledger.release >= DEBTS
-    }
-
-    /// Whether the ledger takes news about a payment. False until every node is upgraded.
-    pub fn has_journals(&self) -> bool {
-        self.ledger.release >= JOURNAL
-    }
-
-    /// Whether the cluster's release can read this id. Older nodes refuse an id such as `RE 17`,
-    /// which a shop may have put into its metadata.
-    pub fn accepts_id(&self, id: &InvoiceId) -> bool {
-        id.min_release() <= self.ledger.release.max(1)
-    }
-
     /// Whether the charge has an idempotency key of this ledger, even if a restore has lost its
     /// attempt.
     pub fn is_ours(&self, known: &ChargeWithReturns) -> bool {
@@ -87,9 +63,9 @@ impl InvoiceJudge {
     /// Returns a finding if the ledger lacks that an open dispute has taken the money. The month's
     /// movements lack it then.
     fn stage_differs(&self, case: &InvoiceCase, known: &ChargeWithReturns) -> Option<Finding> {
-        let dispute = case.unheard_stages(known).find(|open| {
-            open.stage() == Some(DisputeStage::Chargeback) && self.ledger.release >= TOTALS
-        })?;
+        let dispute = case
+            .unheard_stages(known)
+            .find(|open| open.stage() == Some(DisputeStage::Chargeback))?;
         let detail = format!(
             "the dispute {} has taken money, and the ledger lacks that",
             dispute.id
@@ -103,10 +79,6 @@ impl InvoiceJudge {
     pub fn notice(&self, case: &InvoiceCase) -> Option<Finding> {
         let ledger = &case.ledger;
         let payments: Vec<_> = ledger.payments.iter().map(Reference::as_str).collect();
-        if let Some(change) = case.lost_change.as_ref().filter(|_| !self.has_journals()) {
-            let notice = case.finding(FindingKind::LostChange, &[], change.to_string());
-            return Some(notice.advise(OperatorStep::CheckLostChange));
-        }
         let notice = if ledger.awaits_debt() {
             let mut detail = "no call, row or file has stated what is owed".to_owned();
             if let Some(change) = ledger.lost_change() {
@@ -269,35 +241,13 @@ impl InvoiceJudge {
                 OperatorStep::Wait,
             )
         } else {
-            (self.debit_to_hold(case)?, self.step_towards_hold(case))
+            (self.debit_to_hold(case)?, OperatorStep::Fix)
         };
         let status = ledger.status_name();
         let detail =
             format!("the ledger says {status}, but a payment that it has not recorded is running");
         let finding = case.finding(FindingKind::Running, &[debit.charge.reference()], detail);
-        let must_submit = matches!(step, OperatorStep::Ledger { .. });
-        let mut finding = finding.advise(step);
-        if must_submit {
-            finding.advice = Some(SUBMIT_FOR_HOLD_ADVICE.to_owned());
-        }
-        Some(finding)
-    }
-
-    /// Returns how the operator gets a hold on an invoice with a lost debit. Before the upgrade
-    /// only a submitted invoice can be held, and submitting it is safe only while charges are not
-    /// allowed.
-    fn step_towards_hold(&self, case: &InvoiceCase) -> OperatorStep {
-        let ledger = &case.ledger;
-        let is_known = ledger.bill.is_some() || ledger.open_attempt.is_some();
-        if self.can_await_debts() || is_known || case.row.is_some() {
-            OperatorStep::Fix
-        } else if self.ledger.charges_allowed {
-            OperatorStep::Wait
-        } else {
-            let step = v1::NextStep::new(v1::NextStepKind::StateDebt, "", 0);
-            let currency = String::new();
-            OperatorStep::Ledger { step, currency }
-        }
+        Some(finding.advise(step))
     }
 }
 
@@ -510,7 +460,7 @@ fn payment_differs(
     };
     if is_kept && charge.currency != bill.currency {
         // An operator has confirmed that it pays the invoice.
-        if is_recorded && ledger.has_journal() && ledger.status == Some(InvoiceStatus::Paid) {
+        if is_recorded && ledger.status == Some(InvoiceStatus::Paid) {
             return None;
         }
         let why = format!("the invoice is in {}", bill.currency);

@@ -18,10 +18,6 @@ pub trait ComparedInvoice {
     /// of the open attempt if there is one.
     fn recorded_object(&self) -> Option<&ObjectId>;
 
-    /// Whether [`Self::recorded_object`] is reliable. A node without balances does not say which
-    /// object an open invoice has.
-    fn shows_object(&self) -> bool;
-
     /// Whether the ledger asks for no more money: the invoice is PAID, CANCELLED or in REVIEW, and
     /// has no open attempt.
     fn is_closed(&self) -> bool;
@@ -75,9 +71,6 @@ pub trait ComparedInvoice {
     /// Whether the entry is a transfer: a payment that was recorded by hand.
     fn is_transfer(&self, id: &str) -> bool;
 
-    /// Whether the cluster keeps journals, and so takes open disputes, wins and failures.
-    fn has_journal(&self) -> bool;
-
     /// Returns the entry with this id as the node has sent it, even a struck one.
     fn sent_entry(&self, id: &str) -> Option<&v1::Entry>;
 
@@ -111,10 +104,6 @@ impl ComparedInvoice for InvoiceFacts {
             Some(open) => open.object.as_ref(),
             None => self.object.as_ref(),
         }
-    }
-
-    fn shows_object(&self) -> bool {
-        self.balance.is_some() || self.bill.is_none() || self.is_closed()
     }
 
     fn is_closed(&self) -> bool {
@@ -204,10 +193,6 @@ impl ComparedInvoice for InvoiceFacts {
     fn is_transfer(&self, id: &str) -> bool {
         self.entry(id)
             .is_some_and(|entry| entry.kind == EntryKind::Transfer)
-    }
-
-    fn has_journal(&self) -> bool {
-        self.message().journal.is_some()
     }
 
     fn sent_entry(&self, id: &str) -> Option<&v1::Entry> {

@@ -44,7 +44,6 @@ use crate::source::registration::check_name;
 use crate::statement::{self, SigningKey, StatementWriter};
 
 /// What to compare, and whether to sign the result.
-#[non_exhaustive]
 pub struct Options {
     pub period: Period,
     pub compare: CompareOptions,
@@ -70,7 +69,6 @@ impl Options {
 }
 
 /// The signed statement that a reconciliation writes.
-#[non_exhaustive]
 pub struct StatementOptions {
     /// Must not exist.
     pub file: PathBuf,

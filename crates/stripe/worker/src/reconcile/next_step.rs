@@ -14,7 +14,6 @@ use crate::source::plan::{VOID_ROW_ADVICE, lowered_row_advice, paid_void_row_adv
 /// What to do next. In JSON, `action` names the variant.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(tag = "action", rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum OperatorStep {
     /// The invoice's own step. Only this one names a sum to refund.
     Ledger {
@@ -35,8 +34,6 @@ pub enum OperatorStep {
     CheckDebt { payment: String },
     /// Repeat the changes of the invoice that a restore has lost.
     RepeatCorrection,
-    /// Repeat the invoice's lost changes before charges are allowed. The cluster is too old to ask.
-    CheckLostChange,
     /// Compare the invoice's entries with the provider's records.
     Explain,
     /// Bring back the row that the database has lost.
@@ -72,8 +69,6 @@ pub enum OperatorStep {
     RecoverAgain { in_s: u64 },
     /// Take the steps of the findings, then run `recover` again.
     FollowFindings,
-    /// Take the steps of the notices, then allow charges by hand.
-    FollowNotices,
     /// Check that the provider's key is that of the workers.
     CheckKey,
     /// Stop the workers and repeat all lost changes, unless `recover` has also run before charges
@@ -102,7 +97,6 @@ impl OperatorStep {
                 "your table lists {payment}, so find out whether more was owed than billingd was told, such as a fee. If so, state the whole debt again; a file needs --correct-attempted. If not, this names the refund: billingctl invoice get {id}"
             ),
             OperatorStep::RepeatCorrection => "repeat its corrections, splits and decisions since the backup, then compare again".to_owned(),
-            OperatorStep::CheckLostChange => format!("nodes before 0.5 cannot hold this invoice, so before you allow charges, repeat each statement, transfer, credit note and cancellation that your books show since the backup; compare: billingctl invoice explain {id}"),
             OperatorStep::Explain => format!("compare the provider's records with: billingctl invoice explain {id}"),
             OperatorStep::StateTotal => format!("book the payments that you have kept and the row lacks, and close it if you have given up the rest. If this stays, look up in your books what the customer must pay in all, without what you have given up, and the money that has come without an entry in billingd. billingd then charges what an open row still owes, or says what is to be refunded: billingctl invoice answer {id} --total AMOUNT --other-money AMOUNT"),
             OperatorStep::ReplaceReference => "leave the row paid, and let it name the payment that has paid it, or none. If the row has payment lines, put that payment in place of the lost one".to_owned(),
@@ -126,16 +120,11 @@ impl OperatorStep {
                 format!("run this command again in {wait}")
             }
             OperatorStep::FollowFindings => "do what the findings say, then run this command again".to_owned(),
-            OperatorStep::FollowNotices => "do what the list says, then run `billingctl cluster allow-charges`".to_owned(),
             OperatorStep::CheckKey => "check that the key belongs to the workers' account".to_owned(),
             OperatorStep::RepeatLostChanges => "if this command has also run for this account before that, only its list is left to do. Otherwise stop the workers now. Repeat each correction, transfer, credit note and cancellation that your books show since the backup, and record the payments that your own programs took for invoices that the backup lacks. Then start the workers, and run `billing-worker reconcile --since DATE --fix`".to_owned(),
         }
     }
 }
-
-/// What to do about a running debit whose invoice a cluster before release 4 lacks. Such a cluster
-/// takes no entry, hold or cancellation before the debt, so the invoice's choices do not apply.
-pub(super) const SUBMIT_FOR_HOLD_ADVICE: &str = "nodes before 0.4 can hold only a submitted invoice, so before you allow charges, submit the invoice with its whole amount, and then run `billing-worker reconcile --fix --since 30d`";
 
 /// Returns the advice for a recorded payment that the provider shows for the invoice `other`. The
 /// money is real, so it names no command that strikes the payment.

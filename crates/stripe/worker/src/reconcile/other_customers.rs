@@ -10,8 +10,7 @@ use super::ledger::ComparedInvoice;
 use super::report::{Finding, FindingKind};
 
 impl InvoiceCase {
-    /// Moves those charges from `charges` to `by_others`. A ledger without journals cannot ask, so
-    /// a charge whose customer may still be the payer stays.
+    /// Moves those charges from `charges` to `by_others`.  
     pub fn set_aside_other_customers(&mut self) {
         let ledger = &self.ledger;
         let is_by_other = |known: &mut ChargeWithReturns| {
@@ -19,7 +18,7 @@ impl InvoiceCase {
             match known.payer {
                 _ if ledger.bill.is_none() => false,
                 PayerMatch::OtherCustomer(_) => true,
-                PayerMatch::PayerUnknown(_) if entry.is_none() => ledger.has_journal(),
+                PayerMatch::PayerUnknown(_) if entry.is_none() => true,
                 _ => entry.is_some_and(|entry| entry.void_reason() == VoidReason::OtherCustomer),
             }
         };

@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 
 /// Whole seconds after 1970. Includes `since` and excludes `until`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Period {
     pub since: Timestamp,
     pub until: Timestamp,

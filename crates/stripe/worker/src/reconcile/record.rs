@@ -25,7 +25,6 @@ use crate::detail::fit_detail;
 
 /// How a reconciliation stores its findings in the ledger.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct RecordOptions {
     /// The earlier findings that a person has settled: ids of invoices or payments, or the name of
     /// a source or a provider account for all of its findings.
@@ -38,8 +37,7 @@ pub struct Recorder<'a> {
     gate: &'a Gate,
     source: Option<&'a Source>,
     ledger: v1::GetLedgerResponse,
-    /// `None`: the cluster is too old to keep findings.
-    earlier: Option<Vec<OpenFinding>>,
+    earlier: Vec<OpenFinding>,
 }
 
 /// The changes that one side's comparison makes to the ledger's findings.
@@ -61,28 +59,23 @@ impl<'a> Recorder<'a> {
     ) -> Result<Recorder<'a>> {
         let ledger = client.ledger(false).await?;
         let report = client.collection_report(false).await?;
-        let read = |report: v1::GetCollectionReportResponse| -> Result<Vec<_>, _> {
-            report.findings.iter().map(OpenFinding::try_from).collect()
-        };
-        let mut earlier = report.map(read).transpose()?;
+        let earlier = report.findings.iter().map(OpenFinding::try_from);
+        let mut earlier = earlier.collect::<Result<Vec<_>, _>>()?;
         for name in &options.dismiss {
-            let mut open = earlier.iter().flatten();
             ensure!(
-                open.any(|open| has_name(&open.finding.key, name)),
+                earlier.iter().any(|open| has_name(&open.finding.key, name)),
                 "--dismiss {name}: the ledger has no such finding"
             );
         }
-        if let Some(earlier) = &mut earlier {
-            let is_dismissed = |open: &mut OpenFinding| {
-                options
-                    .dismiss
-                    .iter()
-                    .any(|name| has_name(&open.finding.key, name))
-            };
-            let dismissed: Vec<_> = earlier.extract_if(.., is_dismissed).collect();
-            for open in &dismissed {
-                client.end_finding(open.into()).await.context("--dismiss")?;
-            }
+        let is_dismissed = |open: &mut OpenFinding| {
+            options
+                .dismiss
+                .iter()
+                .any(|name| has_name(&open.finding.key, name))
+        };
+        let dismissed: Vec<_> = earlier.extract_if(.., is_dismissed).collect();
+        for open in &dismissed {
+            client.end_finding(open.into()).await.context("--dismiss")?;
         }
         Ok(Recorder {
             client,
@@ -146,9 +139,7 @@ impl<'a> Recorder<'a> {
 
     /// Returns why this run stores nothing.
     fn obstacle(&self) -> Option<&'static str> {
-        if self.earlier.is_none() {
-            Some("the cluster keeps findings once its upgrade is finished")
-        } else if !self.ledger.charges_allowed {
+        if !self.ledger.charges_allowed {
             Some("charges are not allowed yet, so the ledger may be incomplete")
         } else if self.ledger.live && !self.gate.is_live() {
             Some("the ledger has real money, and this key is a test key")
@@ -175,7 +166,7 @@ impl<'a> Recorder<'a> {
             covered: None,
         };
         let of_side = |open: &&OpenFinding| open.finding.key.side == side;
-        for open in self.earlier.iter().flatten().filter(of_side) {
+        for open in self.earlier.iter().filter(of_side) {
             let earlier = &open.finding;
             if earlier.key.subject == FindingSubject::Unlisted {
                 let is_covered = since <= earlier.since && open.reported_at <= until;
@@ -243,12 +234,7 @@ impl<'a> Recorder<'a> {
             subject: FindingSubject::Unlisted,
         };
         let mut since = wall_time(scope.period.since)?;
-        if let Some(before) = self
-            .earlier
-            .iter()
-            .flatten()
-            .find(|open| open.finding.key == key)
-        {
+        if let Some(before) = self.earlier.iter().find(|open| open.finding.key == key) {
             since = since.min(before.finding.since);
         }
         let detail = format!(

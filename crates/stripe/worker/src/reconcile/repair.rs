@@ -118,13 +118,6 @@ impl Repairer<'_> {
     /// submits its row, or else lets the payment wait for its debt.
     async fn record(&self, known: &ChargeWithReturns) -> Result<(), RepairError> {
         let charge = &known.charge;
-        if !self.judge.has_balances() && self.case.ledger.open_attempt.is_none() {
-            let id = self.id.as_str();
-            self.client
-                .mark_invoice_paid(id, charge.reference())
-                .await?;
-            return Ok(());
-        }
         let ledger = &self.case.ledger;
         if ledger.bill.is_none()
             && !self.case.is_of_open_attempt(charge)
@@ -146,7 +139,7 @@ impl Repairer<'_> {
         let payer = known.payer.clone();
         gate.record_compared_charge(client, self.id, charge, &known.returns, payer)
             .await?;
-        if self.judge.has_journals() && self.case.is_unknown_debit(known) {
+        if self.case.is_unknown_debit(known) {
             let entry = ledger.entry_of(charge);
             let id = entry.map_or(charge.reference(), |entry| &entry.entry_id);
             let news = v1::PaymentNews::IsDebit;
@@ -157,9 +150,9 @@ impl Repairer<'_> {
     }
 
     /// Brings the invoice in step with its row: tells the ledger what the row asks for, and which
-    /// payments it has subtracted. Does nothing without a source, or before release 3.
+    /// payments it has subtracted. Does nothing without a source.
     pub async fn report_row(&self) -> anyhow::Result<()> {
-        let Some(source) = self.source.filter(|_| self.judge.has_balances()) else {
+        let Some(source) = self.source else {
             return Ok(());
         };
         rows::report(self.client, source, self.gate, &[self.id.as_str()]).await
@@ -219,9 +212,7 @@ impl Repairer<'_> {
         }
         entry.awaited = Some(awaited);
         let paid_by = known.payer.news(self.case.ledger.message(), charge);
-        entry.paid_by = paid_by
-            .filter(|_| self.judge.has_journals())
-            .map(Into::into);
+        entry.paid_by = paid_by.map(Into::into);
         entry.amount_minor = charge.amount_minor.try_into()?;
         entry.currency = charge.currency.to_string();
         entry.at.get_or_insert_default().seconds = charge.created.try_into()?;
@@ -285,8 +276,7 @@ impl Repairer<'_> {
     /// a debit may be presented only a few times. The first run after the answer ends the wait.
     async fn end_hold(&self) -> Result<(), RepairError> {
         let id = self.id.as_str();
-        if self.judge.has_journals()
-            && let Some(debit) = held_payment(&self.case.ledger.reason)
+        if let Some(debit) = held_payment(&self.case.ledger.reason)
             && self.gate.has_failed(debit).await?
         {
             let change = LostChange {

@@ -17,7 +17,6 @@ use super::period::Period;
 
 /// The scope of a comparison.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Scope {
     pub ledger_id: String,
     pub provider: String,
@@ -73,7 +72,6 @@ pub fn account_name(provider: &str, account: &str, live: bool) -> String {
 
 /// A difference between the ledger and the provider or the database.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Finding {
     pub kind: FindingKind,
     pub invoice_id: Option<InvoiceId>,
@@ -148,7 +146,6 @@ impl Display for Finding {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum FindingKind {
     Twice,
     Missing,
@@ -325,7 +322,6 @@ impl<Kind: Copy> TotalRow<Kind> {
 
 /// The counts and totals of a reconciliation.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Summary {
     /// No finding is left.
     pub ok: bool,
@@ -410,7 +406,6 @@ impl Display for Summary {
 
 /// What `reconcile` prints. Keeps the findings, and only the totals of the payments.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     #[serde(flatten)]
     pub scope: Scope,

@@ -114,7 +114,7 @@ impl InvoiceCase {
         known: &'a ChargeWithReturns,
     ) -> impl Iterator<Item = &'a ProviderReturn> {
         let ledger = &self.ledger;
-        let would_show = ledger.has_journal() && !ledger.has_struck(&known.charge);
+        let would_show = ledger.id.is_some() && !ledger.has_struck(&known.charge);
         known.returns.iter().filter(move |dispute| {
             let id = dispute.id.as_str();
             let mut shown = ledger.open_disputes_of(&known.charge);

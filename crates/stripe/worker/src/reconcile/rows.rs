@@ -266,7 +266,6 @@ fn finding(planned: &RowPlan, gate: &Gate) -> Option<Finding> {
         RowQuestion::DiffersAlthoughPaid(_) => (OtherAmount, OperatorStep::StateTotal),
         RowQuestion::SumsChanged => (OtherAmount, OperatorStep::Fix),
         RowQuestion::LossNotInRow => (BookedOnly, OperatorStep::ReopenRow),
-        RowQuestion::UpgradeNeeded if !row.owed => (BookedOnly, OperatorStep::RunWorker),
         RowQuestion::CorrectionNotInRow(..) => {
             let facts = &invoice?.facts;
             let step = OperatorStep::AskForRest {

@@ -46,7 +46,7 @@ pub struct Unbooked {
 
 impl InLedger {
     /// Classifies an invoice by whether its debt is stated, is still to be stated, or is missing or
-    /// unreadable. Drops the list of payments of a node of the first release, which is incomplete.
+    /// unreadable.
     pub fn new(mut facts: InvoiceFacts) -> InLedger {
         if let Some(awaited) = facts.awaited {
             return InLedger::Awaiting(awaited, facts.entries);
@@ -54,12 +54,6 @@ impl InLedger {
         let Some(bill) = facts.bill_within_bounds().cloned() else {
             return InLedger::Nothing;
         };
-        // The rules for rows go by the complete list of payments. A node of the first release sends
-        // no such list, and they do not use the one payment that it names.
-        let invoice = facts.message().invoice.as_ref();
-        if invoice.is_some_and(|invoice| invoice.charge_references.is_empty()) {
-            facts.payments.clear();
-        }
         // The ledger does not list a debit that has failed as struck, because its object may still
         // succeed. The database must lose its booking all the same. Another customer's payment is
         // no loss: see `struck_in`.
@@ -157,7 +151,7 @@ impl StatedInvoice {
     /// Whether the ledger has a record of this payment or transfer, even a struck one.
     pub fn knows_payment(&self, id: &str) -> bool {
         let facts = &self.facts;
-        // Release 1 has no entries.
+        // A payment that a version before 0.3 has struck has no entry.
         let mut payments = facts.payments.iter().chain(&facts.struck_payments);
         facts.entry(id).is_some() || payments.any(|known| known.as_str() == id)
     }
@@ -215,11 +209,10 @@ impl StatedInvoice {
     }
 
     /// Whether the invoice is PAID and still has money, and no operator has said what becomes of
-    /// that money if its row is void. False if the cluster cannot record such an answer yet.
+    /// that money if its row is void.  
     pub fn is_paid_without_answer(&self) -> bool {
         let facts = &self.facts;
         self.has_status(InvoiceStatus::Paid)
-            && facts.journal.is_some()
             && !facts.is_void_row_decided()
             && facts.sums().paid > facts.sums().refunded + facts.other_money()
     }

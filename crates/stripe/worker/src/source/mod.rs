@@ -74,7 +74,6 @@ pub type Confirm = Box<dyn FnOnce(&str) -> anyhow::Result<()> + Send>;
 pub type ConfirmLater = Arc<dyn Fn(&str) -> anyhow::Result<()> + Send + Sync>;
 
 /// The database from which a worker charges.
-#[non_exhaustive]
 pub struct SourceOptions {
     /// The contents of `billing.toml`. The caller turns its `payers` into those of the gate.
     pub config: Config,
@@ -122,8 +121,6 @@ pub(crate) struct Source {
     health: Arc<Health>,
     /// The worker has changed an invoice, which may be due now or have an object to close.
     has_changed: AtomicBool,
-    /// At the last scan, the cluster knew rows with a total.
-    takes_totals: AtomicBool,
     /// The payments in question whose customers this worker has compared with their rows.
     compared_payments: Mutex<BTreeSet<Reference>>,
 }
@@ -164,7 +161,6 @@ impl Source {
             state_file: std::path::absolute(options.state_file)?,
             health,
             has_changed: AtomicBool::new(false),
-            takes_totals: AtomicBool::new(false),
             compared_payments: Mutex::default(),
         };
         source.log_missing_indexes().await;

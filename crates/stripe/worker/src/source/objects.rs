@@ -85,7 +85,6 @@ impl Source {
 fn object_of_bad_row(planned: &RowPlan) -> Option<(&StatedInvoice, &ObjectId)> {
     let RowStep::Ask(
         RowQuestion::Unusable(_)
-        | RowQuestion::UpgradeNeeded
         | RowQuestion::OtherDebt(..)
         | RowQuestion::OtherPaidDebt(..)
         | RowQuestion::OtherDueDate { .. },

@@ -9,7 +9,6 @@ use std::pin::pin;
 
 use billing_client::{Client, v1};
 use billing_source::{RowState, Source};
-use billing_types::release::{DEBTS, PAYMENT_LINES};
 use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
 
@@ -47,8 +46,7 @@ pub fn check_name(source: &Source, known: &[v1::RegisteredSource]) -> Result<(),
 
 /// Binds the source's name to its fingerprint in the ledger, or fails with [`NameTaken`]. Returns
 /// what the worker must remember, and pass as `before` the next time. Also registers the
-/// `former_name` of billing.toml, and whether it has the query `payments`. Does nothing in a cluster
-/// before release 4.
+/// `former_name` of billing.toml, and whether it has the query `payments`.
 ///
 /// The worker that has made the present registration may replace it after an edit of its query,
 /// unless the new query hides an unfinished invoice. Another database at the same address is no
@@ -61,9 +59,6 @@ pub async fn register(
 ) -> Result<Option<Registration>, SourceError> {
     let ledger = client.ledger(false).await?;
     let name = source.source_name();
-    if ledger.release < DEBTS {
-        return Ok(before.clone());
-    }
     let known = ledger
         .sources
         .iter()
@@ -97,7 +92,7 @@ pub async fn register(
     if let Some(former_name) = source.config().former_name() {
         wanted.former_name = former_name.to_owned();
     }
-    wanted.lists_payments = ledger.release >= PAYMENT_LINES && source.config().lists_payments();
+    wanted.lists_payments = source.config().lists_payments();
     if known != Some(&wanted) {
         request.source = Some(wanted);
         client.register_source(request).await?;

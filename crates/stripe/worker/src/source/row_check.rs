@@ -55,10 +55,6 @@ impl ChargeCheck for RowCheck {
         self.source.database.source_name()
     }
 
-    fn compares_books(&self) -> bool {
-        self.source.takes_totals.load(Ordering::Relaxed)
-    }
-
     fn check<'a>(&'a self, bill: &'a Bill, lease: &'a LeaseGuard) -> BoxFuture<'a, Choice> {
         Box::pin(async move {
             let clock = &self.source.client.env().clock;

@@ -9,7 +9,6 @@ use billing_explain::facts::InvoiceFacts;
 use billing_gate::{BooksError, Gate};
 use billing_source::{BATCH_ROWS, Row, Source};
 use billing_types::debt::ROW_CLOSED;
-use billing_types::release::{BALANCES, DEBTS, TOTALS};
 use billing_types::{InvoiceId, InvoiceStatus, LedgerId};
 use futures::{Stream, StreamExt, TryStreamExt};
 use ring::digest::{SHA256, digest};
@@ -186,25 +185,18 @@ impl<'a> RowPlanner<'a> {
             .collect())
     }
 
-    /// Reads the invoices of these rows, and returns one plan for each row. Rows with an id that
-    /// the cluster does not accept are marked as invalid, and come last.
+    /// Reads the invoices of these rows, and returns one plan for each row. Rows with an invalid id
+    /// come last.
     pub async fn plan_rows(&self, rows: Vec<Row>) -> Result<Vec<RowPlan>, SourceError> {
-        let needs = |row: &Row| InvoiceId::new(&row.id).map_or(u32::MAX, |id| id.min_release());
-        let mut release = BALANCES;
-        if rows.iter().any(|row| needs(row) == DEBTS) {
-            release = self.client.ledger(false).await?.release;
-        }
-        let (rows, unusable): (Vec<_>, Vec<_>) =
-            rows.into_iter().partition(|row| needs(row) <= release);
+        let has_valid_id = |row: &Row| InvoiceId::new(&row.id).is_ok();
+        let (rows, unusable): (Vec<_>, Vec<_>) = rows.into_iter().partition(has_valid_id);
         let ids: Vec<_> = rows.iter().map(|row| &*row.id).collect();
         let ledgers = self.read_ledger(&ids).await?;
         let mut plans = self
             .plan_pairs(ledgers.into_iter().zip(rows).collect())
             .await?;
         for mut row in unusable {
-            row.debt = row
-                .debt
-                .and(Err("this id works once every node is upgraded".to_owned()));
+            row.debt = row.debt.and(Err("its id is not valid".to_owned()));
             plans.push(self.plan_one(InLedger::Nothing, row).await?);
         }
         Ok(plans)
@@ -326,9 +318,6 @@ impl<'a> RowPlanner<'a> {
             InLedger::Awaiting(..) => !row.has_no_trace(),
             InLedger::Stated(_) => false,
         };
-        let submits_totals = self.setup.has_total
-            && pairs.iter().any(is_new)
-            && self.client.ledger(false).await?.release >= TOTALS;
         let now_ms = self.client.env().clock.wall_ms();
         let reads_books = |pair: &(InLedger, Row)| {
             let is_followed = |invoice| {
@@ -336,7 +325,8 @@ impl<'a> RowPlanner<'a> {
                     && (pair.1.owed || !is_history(invoice, now_ms))
             };
             self.setup.compares_books
-                && (pair.0.stated().is_some_and(is_followed) || (is_new(pair) && submits_totals))
+                && (pair.0.stated().is_some_and(is_followed)
+                    || (is_new(pair) && self.setup.has_total))
         };
         let has_books: Vec<_> = pairs.iter().map(reads_books).collect();
         let mut with_books = Vec::new();

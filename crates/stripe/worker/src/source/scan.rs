@@ -3,7 +3,6 @@
 //! the row of each unfinished invoice, because a row that has closed is not among the due ones.
 
 use std::pin::pin;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use billing_client::v1::PersonReason;
@@ -12,7 +11,6 @@ use billing_gate::EventError;
 use billing_source::{BATCH_ROWS, RowState};
 use billing_types::InvoiceStatus;
 use billing_types::money::grouped;
-use billing_types::release::TOTALS;
 use billing_types::rule;
 use futures::TryStreamExt;
 use futures::future::join;
@@ -128,8 +126,6 @@ impl Source {
         let clock = &self.client.env().clock;
         let began = clock.monotonic();
         self.check_admitted().await?;
-        let takes_totals = self.client.ledger(false).await?.release >= TOTALS;
-        self.takes_totals.store(takes_totals, Ordering::Relaxed);
         // At each scan, because a restore of the ledger may have lost the registration.
         let before = write_back.state().borrow().registered.clone();
         let now = register(&self.client, &self.database, &self.state_file, &before).await?;
@@ -154,7 +150,7 @@ impl Source {
             rested: Duration::ZERO,
         };
         let mut uncharged = None;
-        if takes_totals && self.only_row.is_none() {
+        if self.only_row.is_none() {
             let begun = UnchargedRows::begin(&self.client, self.database.source_name()).await;
             uncharged = begun.map_err(log_unlisted).ok();
         }
@@ -172,7 +168,7 @@ impl Source {
             }
         }
         let reasons = [PersonReason::Question, PersonReason::ReconcileFinding];
-        for reason in reasons.into_iter().filter(|_| takes_totals) {
+        for reason in reasons {
             for ids in reader
                 .finished_in_question(reason)
                 .await?
@@ -183,8 +179,7 @@ impl Source {
             }
         }
         // A trial with `--limit` leaves the later rows out of the ledger.
-        let submits_early =
-            takes_totals && self.database.config().has_total() && self.options.limit.is_none();
+        let submits_early = self.database.config().has_total() && self.options.limit.is_none();
         let mut batches = if submits_early {
             self.database.owed_rows(self.state_folder()).await?
         } else {

@@ -244,10 +244,6 @@ impl ChargeCheck for SourceSlot {
         self.0.get().is_some()
     }
 
-    fn compares_books(&self) -> bool {
-        self.0.get().is_some_and(|open| open.check.compares_books())
-    }
-
     fn check<'a>(
         &'a self,
         bill: &'a Bill,

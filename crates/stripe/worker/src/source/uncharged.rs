@@ -42,7 +42,7 @@ impl UnchargedRows {
     /// worker stores meanwhile stays.
     pub async fn begin(client: &Client, source: &str) -> Result<UnchargedRows> {
         let side = ComparedSide::UnchargedRows(SourceId::new(source)?);
-        let report = client.collection_report(false).await?.unwrap_or_default();
+        let report = client.collection_report(false).await?;
         let mut stored = Vec::new();
         let mut room = UNCHARGED_ROWS_MAX;
         for open in &report.findings {

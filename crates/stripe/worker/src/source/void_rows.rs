@@ -98,11 +98,7 @@ struct Search {
 impl VoidRowFinder {
     /// Returns the void rows of this invoice's customer about which no operator has decided, the
     /// newest payment first. If `billing.toml` cannot tell void rows, these are all closed rows.
-    /// Empty if the cluster cannot ask yet.
     pub async fn find(&self, source: &Source, copy: &InvoiceFacts) -> Result<Vec<VoidRow>> {
-        if copy.journal.is_none() {
-            return Ok(Vec::new());
-        }
         let since_ms = recent_since_ms(source, copy).await?;
         let customer = copy.customer_id();
         let known = self.0.lock().get(customer).cloned();

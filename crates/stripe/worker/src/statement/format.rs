@@ -136,7 +136,6 @@ impl StatementWriter {
 
 /// A statement whose chain and signature hold.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Verified {
     pub hash: String,
     /// The hash of the previous statement.
@@ -149,7 +148,6 @@ pub struct Verified {
 
 /// Why a statement is not accepted. Never quotes the file, whose text is not trusted.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum VerifyError {
     #[error(transparent)]
     Unreadable(#[from] io::Error),

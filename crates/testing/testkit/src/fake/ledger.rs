@@ -1,5 +1,5 @@
 //! Answers of fake nodes from the real ledger, so all their refusals are the ledger's. The nodes
-//! have the methods of the first release for leases and charges, and none for operators.
+//! have the basic methods for leases and charges, and none for operators.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

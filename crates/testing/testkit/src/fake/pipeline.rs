@@ -11,7 +11,7 @@ use billing_proto::{
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, channel::mpsc};
 use tokio::task::{AbortHandle, JoinSet};
-use tonic::{Status, Streaming};
+use tonic::{Code, Status, Streaming};
 
 use super::{
     answers::{Responses, decode, encode},
@@ -65,6 +65,10 @@ async fn respond(
     let response = match result {
         Ok(response) => response,
         Err(status) if is_broken_connection(&status) => return Err(status),
+        Err(status) if status.code() == Code::Unimplemented => Response::Error(v1::ItemError {
+            code: Code::Unimplemented.into(),
+            ..Default::default()
+        }),
         Err(status) => Response::Error(item_error(&Failure::from(status))),
     };
     Ok(v1::PipelineResponse {

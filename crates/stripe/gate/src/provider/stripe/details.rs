@@ -36,7 +36,6 @@ pub struct ChargeDetails(BTreeMap<String, String>);
 /// Why a parameter was not added.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{name} {why}")]
-#[non_exhaustive]
 pub struct BadDetail {
     /// As in Stripe's forms, such as `metadata[order]`.
     pub name: String,

@@ -101,7 +101,6 @@ impl FromStr for MetadataKey {
 /// Several keys of Stripe's metadata that together name an invoice, as in
 /// `invoice_id,installment_id`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MetadataKeys {
     /// The first key, which names the whole invoice. None: it is `invoice_id`.
     pub invoice: Option<MetadataKey>,

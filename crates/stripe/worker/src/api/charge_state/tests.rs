@@ -24,13 +24,9 @@ const TRANSITIONS: &str = "
     card    | lock, attempted, paused with slot                    | failed      | WaitForSlot
     card    | lock, attempted, slot                                | failed      | Pause with slot
 
-    card    | lock, slot                                           | unknown     | ReadRelease
-    card    | lock, slot, release                                  | unknown     | Request
-    card    | lock, slot, old release                              | unknown     | ReadCustomer
-    card    | lock, slot, old release, customer                    | unknown     | Request
-    card    | lock, slot, release, no attempt                      | unknown     | ReadRelease
-    card    | lock, slot, release, no attempt, release             | unknown     | Pause with slot
-    card    | lock, slot, release, unclear                         | unknown     | ReadCustomer
+    card    | lock, slot                                           | unknown     | Request
+    card    | lock, slot, no attempt                               | unknown     | Pause with slot
+    card    | lock, slot, unclear                                  | unknown     | ReadCustomer
     card    | lock, slot                                           | failed      | Request
     card    | lock, slot                                           | from a file | ReadCustomer
     card    | lock, slot, customer                                 | from a file | Request
@@ -86,8 +82,6 @@ fn event(name: &str) -> Result<ChargeEvent> {
         "lock after a wait" => ChargeEvent::Locked { has_waited: true },
         "slot" => ChargeEvent::GotSlot { has_waited: false },
         "slot after a wait" => ChargeEvent::GotSlot { has_waited: true },
-        "release" => ChargeEvent::ReleaseRead(release::DEBTS),
-        "old release" => ChargeEvent::ReleaseRead(release::DEBTS - 1),
         "customer" => ChargeEvent::CustomerRead(MethodId::new("pm")?),
         "granted" => ChargeEvent::RequestGranted { after: 1 },
         "no attempt" => ChargeEvent::RequestGotNoAttempt,
@@ -136,7 +130,7 @@ fn invoice(name: &str, debt: &Debt) -> Result<InvoiceFacts> {
         }
         // The bank has declined the card before the call came, or since.
         "blocked" | "declined" => {
-            let mut decline = v1::MethodDecline {
+            let decline = v1::MethodDecline {
                 payment_method: "pm".into(),
                 attempt: if name == "blocked" { 1 } else { 2 },
                 counted: true,
@@ -190,7 +184,6 @@ fn a_call_reads_the_invoice_again_after_a_wait_or_a_change() -> Result<()> {
         ("lock after a wait", true),
         ("slot", false),
         ("slot after a wait", true),
-        ("release", false),
         ("customer", true),
         ("granted", false),
         ("no attempt", true),

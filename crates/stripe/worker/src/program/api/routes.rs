@@ -356,7 +356,6 @@ fn entry_time(day: &str, now_ms: u64) -> Result<Timestamp, Problem> {
     ("credit" = String, Path, description = "Your id of the transfer or credit note.", min_length = 1, max_length = 128, example = "tr-1"),
 ), responses(
     (status = 200, description = "It is recorded. For an unknown id it waits, with the status `awaiting_debt`.", body = Invoice),
-    (status = 404, description = "No invoice has this id, and the upgrade of the cluster is not finished.", body = Problem, content_type = "application/problem+json"),
     (status = 409, description = "The id has other contents or was struck or undone, or the credit note exceeds what is due.", body = Problem, content_type = "application/problem+json"),
     (status = 413, description = "The body has more than 16 KiB.", body = Problem, content_type = "application/problem+json"),
     (status = 415, description = "The body is not JSON.", body = Problem, content_type = "application/problem+json"),

@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use billing_client::v1::EntryKind;
 use billing_explain::prose;
-use billing_gate::{ChargeState, ReturnKind, ReturnState, listed_ids};
+use billing_gate::{ReturnKind, ReturnState, listed_ids};
 use billing_source::RowState;
-use billing_types::release::TOTALS;
 use billing_types::{
     CustomerId, InvoiceStatus, LostChange, LostChangeKind, ObjectId, Reference, StopReason, rule,
 };
@@ -67,7 +66,7 @@ impl InvoiceJudge {
             let changes = vec![case.finding(kind, references, what.to_owned())];
             repairs.push(Repair { action, changes });
         };
-        if let Some(change) = case.lost_change.as_ref().filter(|_| self.has_journals()) {
+        if let Some(change) = case.lost_change.as_ref() {
             add(
                 RepairAction::ReportLostChange(change),
                 FindingKind::LostChange,
@@ -188,7 +187,7 @@ impl InvoiceJudge {
             Repair { action, changes }
         };
         case.undecided_payments()
-            .filter(|known| self.has_journals() && self.fits_mode(case, known))
+            .filter(|known| self.fits_mode(case, known))
             .map(repair)
             .collect()
     }
@@ -202,19 +201,14 @@ impl InvoiceJudge {
             return false;
         }
         if ledger.has_struck(charge) {
-            let is_kept = ledger.has_journal() && ledger.entry_of(charge).is_some();
-            return is_kept && self.fits_mode(case, known);
+            return ledger.entry_of(charge).is_some() && self.fits_mode(case, known);
         }
         let fits_invoice = match ledger.bill {
             Some(_) => known.paid_by.is_among(&case.payer_ids),
             None => self.pays_unstated_debt(case, known) && rule!(RestoreAdoptsUnknownInvoices),
         };
         let fits = fits_invoice && self.fits_mode(case, known);
-        if self.has_balances() {
-            fits || ledger.counts(charge)
-        } else {
-            fits && is_whole_payment(case, known)
-        }
+        fits || ledger.counts(charge)
     }
 
     /// Whether a charge of the compared mode may pay the invoice. A live charge always may. A test
@@ -235,7 +229,7 @@ impl InvoiceJudge {
     /// Whether to keep a payment for an invoice that the ledger lacks. The account may also have
     /// sales that never become invoices of this ledger.
     fn pays_unstated_debt(&self, case: &InvoiceCase, known: &ChargeWithReturns) -> bool {
-        let Some(id) = case.id.as_ref().filter(|id| self.accepts_id(id)) else {
+        let Some(id) = &case.id else {
             return false;
         };
         // Our charge of 50 proves the invoice, so the customer's deposit of 30 belongs to it too.
@@ -275,8 +269,7 @@ impl InvoiceJudge {
         let charge = &known.charge;
         let ledger = &case.ledger;
         // An older worker has recorded our payment as an unexpected one, which is a REVIEW.
-        let must_await_debt = self.can_await_debts()
-            && self.is_ours(known)
+        let must_await_debt = self.is_ours(known)
             && ledger.is_closed()
             && !(ledger.bill.is_some() || ledger.awaits_debt());
         if !ledger.has_struck(charge) && (!ledger.counts(charge) || must_await_debt) {
@@ -302,10 +295,7 @@ impl InvoiceJudge {
             let what = "recorded an open dispute";
             add(Returned, open.id.as_str(), what, open.amount_minor);
         }
-        for open in case
-            .unheard_stages(known)
-            .filter(|_| self.ledger.release >= TOTALS)
-        {
+        for open in case.unheard_stages(known) {
             let what = if open.state == ReturnState::Inquiry {
                 "recorded an inquiry"
             } else {
@@ -360,7 +350,7 @@ impl InvoiceJudge {
             ledger.is_leased || (ledger.open_attempt.is_some() && self.ledger.charges_allowed);
         case.objects
             .iter()
-            .filter(move |open| open.key.is_some() && !is_busy && ledger.shows_object())
+            .filter(move |open| open.key.is_some() && !is_busy)
             .map(|open| &open.id)
             .filter(move |id| {
                 Some(*id) != ledger.recorded_object() && !case.has_charge(id.as_str())
@@ -379,12 +369,8 @@ impl InvoiceJudge {
     /// lost debit of 80 is running, a worker would otherwise take another 80.
     pub(super) fn debit_to_hold<'a>(&self, case: &'a InvoiceCase) -> Option<&'a ChargeWithReturns> {
         let ledger = &case.ledger;
-        // Before the upgrade only a submitted invoice can be held, and no closed row is submitted.
-        let can_be_held =
-            self.can_await_debts() || ledger.bill.is_some() || case.row.iter().all(|row| row.owed);
         let needs_hold = ledger.may_be_charged() && hold_left(case) <= HOLD_FOR / 2;
-        self.lost_debit(case)
-            .filter(|_| needs_hold && can_be_held && ledger.shows_object())
+        self.lost_debit(case).filter(|_| needs_hold)
     }
 
     /// Whether the invoice is held for a debit that has failed, and no other payment has taken its
@@ -408,20 +394,4 @@ fn hold_left(case: &InvoiceCase) -> Duration {
     let is_held = stop_reason == Some(StopReason::PaymentRunning);
     let left_ms = is_held.then_some(invoice.next_attempt_in_ms);
     Duration::from_millis(left_ms.unwrap_or(0))
-}
-
-/// Whether a ledger without balances can record the charge. It takes only a single payment of
-/// exactly 80 for an unpaid invoice of 80.
-fn is_whole_payment(case: &InvoiceCase, known: &ChargeWithReturns) -> bool {
-    let charge = &known.charge;
-    let ledger = &case.ledger;
-    let pays = ledger.bill.as_ref().is_some_and(|bill| {
-        bill.amount.get() == charge.amount_minor && bill.currency == charge.currency
-    });
-    pays && known.returns.is_empty()
-        && charge.state == ChargeState::Succeeded
-        && case.kept_payments().len() == 1
-        && ledger.payments.is_empty()
-        && ledger.status != Some(InvoiceStatus::Cancelled)
-        && (ledger.open_attempt.is_none() || case.is_of_open_attempt(charge))
 }

@@ -44,8 +44,6 @@ fn fix_changes_only_what_the_provider_proves() -> Result<()> {
         PENDING owed=80             | a=80 by_job         => NotPaid: Fix, record a
         PENDING owed=80             | a=80 dollars        => OtherAmount 80: Fix, record a
         PENDING owed=80 test_key    | a=80                => NotPaid: IdentifyPayment
-        PENDING owed=80 release=2   | a=80                => NotPaid: Fix, record a
-        PENDING owed=80 release=2   | a=30                => NotPaid: IdentifyPayment
         FAILED owed=80 a=80 struck  | a=80                => NotPaid: IdentifyPayment
         PAID owed=80 a=80           | a=80 refund=5       => record a
         PENDING owed=80 object      | object              =>
@@ -67,13 +65,12 @@ fn a_restore_invents_no_debt() -> Result<()> {
         PAID owed=10 a=6 gap=4 RECORD_LOST_ENTRIES | a=6 ours         => Gap 4: RecordLostEntries
         PENDING owed=80 restored                  | a=80 ours of_ben  => NotPaid: RepeatCorrection
         restored                                  | a=50 ours running => Running: Fix, hold
-        restored release=3                        | a=50 ours running => Running: SubmitForHold, hold
         FAILED owed=80                            | a=80 ours running => Running: Wait
         PENDING owed=80 held_days=30              | a=80 ours running =>
         PENDING owed=80 held_days=9               | a=80 ours running => Running: Fix, hold
         PENDING owed=80 held_days=9               | a=80 ours         => NotPaid: Fix, record a
         PENDING owed=80 held_days=9               |                   => end the hold
-        PENDING owed=80 release=3 held_days=9     |                   => end the hold
+        PENDING owed=80 held_days=9 in_words      |                   => end the hold
     ")
 }
 
@@ -149,9 +146,7 @@ fn check(table: &str) -> Result<()> {
 }
 
 fn describe(finding: Finding) -> String {
-    let is_for_hold = finding.advice.as_deref() == Some(super::SUBMIT_FOR_HOLD_ADVICE);
     let step = match finding.next_step.expect("each finding has a step") {
-        OperatorStep::Ledger { .. } if is_for_hold => "SubmitForHold".to_owned(),
         OperatorStep::Ledger { step, .. } => format!("{:?}", step.kind()),
         step => format!("{step:?}"),
     };
@@ -173,7 +168,6 @@ fn read_ledger(text: &str) -> Result<(InvoiceJudge, InvoiceCase)> {
     judge.live = true;
     judge.ledger.charges_allowed = true;
     judge.ledger.ledger_id = "shop".to_owned();
-    judge.ledger.release = DEBTS;
     case.id = Some("inv".parse()?);
     case.payer_ids.push("ana".to_owned());
     let mut message = v1::InvoiceBalance::default();
@@ -215,13 +209,14 @@ fn read_ledger(text: &str) -> Result<(InvoiceJudge, InvoiceCase)> {
             "object" => message.provider_object = "pi_1".to_owned(),
             "held_days" => {
                 invoice.next_attempt_in_ms = u64::from(number) * 86_400_000;
-                match judge.ledger.release {
-                    DEBTS => message.stop_reason = v1::StopReason::PaymentRunning.into(),
-                    _ => invoice.reason = billing_explain::prose::HOLD_REASON.to_owned(),
-                }
+                message.stop_reason = v1::StopReason::PaymentRunning.into();
+            }
+            // A worker before 0.4 has stored the reason only as a sentence.
+            "in_words" => {
+                message.stop_reason = 0;
+                invoice.reason = billing_explain::prose::HOLD_REASON.to_owned();
             }
             "two_ids" => case.id = Some("inv,other".parse()?),
-            "release" => judge.ledger.release = number,
             "test_key" => judge.live = false,
             "restored" => {
                 judge.lost_since = Some(0);

@@ -337,18 +337,9 @@ impl InvoiceAndRow<'_> {
             });
         }
         let books = facts.books().filter(|_| follows_readings(setup, invoice));
-        // The ledger takes a total only once all nodes are upgraded.
-        let awaits_upgrade = facts.owner == Some(Owner::Source)
-            && facts.books().is_none()
-            && !invoice.is_settled()
-            && invoice.has_partial_or_outside_loss();
         let step = match (self.doubt_about_outcome(), books) {
             (Some(question), _) => RowStep::Ask(question),
             (None, Some(books)) => self.plan_books(books).unwrap_or_else(RowStep::Ask),
-            (None, None) if awaits_upgrade => {
-                let reopened = self.check_not_reopened_after_failure().err();
-                RowStep::Ask(reopened.unwrap_or(RowQuestion::UpgradeNeeded))
-            }
             (None, None) if is_open => self.plan_open().unwrap_or_else(RowStep::Ask),
             (None, None) => self.plan_closed(),
         };

@@ -77,8 +77,6 @@ pub enum RowQuestion {
         "its open amount does not say what is owed, because money has gone back or was corrected"
     )]
     TotalNeeded,
-    #[error("money has gone back, so it needs a total, which the cluster cannot take yet")]
-    UpgradeNeeded,
     #[error("it has differed from the ledger for an hour")]
     BooksDiffer,
     #[error("money has gone back, and it asks for another amount than is due while a payment runs")]
@@ -176,7 +174,6 @@ impl RowQuestion {
             | Self::MayReplaceStruck(..)
             | Self::MayReplaceOtherMoney(..)
             | Self::TotalNeeded
-            | Self::UpgradeNeeded
             | Self::BooksDiffer
             | Self::AsksLess(_)
             | Self::MayCount(_)
@@ -281,7 +278,6 @@ impl RowQuestion {
             Self::TotalNeeded => {
                 "add the query `total` to the file, or run `billingctl invoice answer` with --total and --other-money"
             }
-            Self::UpgradeNeeded => "upgrade every node",
             Self::BooksDiffer => "`billingctl invoice explain` shows both books, and what to do",
             Self::RefundMayBeGift(_) => {
                 "if that sum is owed, let the row ask for it. If not, state a total that is lower by that sum: `billingctl invoice answer` with --total and --other-money. If nothing is owed, cancel the invoice"

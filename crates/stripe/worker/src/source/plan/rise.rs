@@ -19,9 +19,6 @@ impl InvoiceAndRow<'_> {
         let facts = &invoice.facts;
         let is_cancelled = invoice.has_status(InvoiceStatus::Cancelled);
         let question = RowQuestion::Raised(debt.clone());
-        if facts.journal.is_none() {
-            return Err(self.other_debt(debt));
-        }
         if is_cancelled && facts.stop_reason.is_none() {
             return Ok(None);
         }
@@ -74,8 +71,7 @@ impl InvoiceAndRow<'_> {
             && !has_booked_payment(row)
             && debt.is_like(&invoice.debt)
             && debt.minor() > invoice.row_open.max(facts.sums().owed.cast_signed());
-        let is_followed = facts.journal.is_some()
-            && invoice.source_name() == setup.name
+        let is_followed = invoice.source_name() == setup.name
             && invoice.has_attempt_or_entry()
             && !facts.row_closed
             && !invoice.has_status(InvoiceStatus::Paid)

@@ -41,7 +41,6 @@ const TABLE: &str = "
     failed 80                               | open 80 reopened written       | ReopenedAfterFailure
 
     # The row rises.
-    pending 80 journal=none                 | open 85                        | OtherDebt
     failed 80                               | open 85                        | raised 85
     review 80 rise=85                       | open 85                        | Raised
     review 80 rise=85                       | open 86                        | raised 86
@@ -69,7 +68,6 @@ const TABLE: &str = "
     # A paid row is voided.
     paid 80, ours 80                        | void names=ours                | VoidWithPayment
     paid 80 decided, ours 80                | void names=ours                | Nothing
-    paid 80 journal=none, ours 80           | void names=ours                | Nothing
     review 80 new copy                      | open 80 unfenced               | MayReplace
 
     # The row changes during or after our charge.
@@ -119,11 +117,7 @@ const TABLE: &str = "
     paid 80, ours 80, lost 80 struck        | paid undone=lost               | ClosedWithoutPayment
     failed 80 closed, ours 80 struck counted | paid                          | LossNotInRow
 
-    # Any other loss needs a total, also while the nodes cannot take one yet.
-    pending 80, ours 80, lost 30            | open 80 total                  | UpgradeNeeded
-    pending 80 row=50, page 30 counted, lost 10 | open 60 lists=page         | UpgradeNeeded
-    failed 80, page 80 struck               | paid                           | UpgradeNeeded
-    failed 80, typo 8 wire struck, wire 30  | paid names=wire                | UpgradeNeeded
+    # A settled invoice stays as it is.
     cancelled 80 owed=0 closed, page 80 counted, lost 80 | gone              | Nothing
 
     # An operator lowers a booked transfer.
@@ -140,7 +134,6 @@ const TABLE: &str = "
     review 80 refunded=80, ours 80 asked    | void unfenced                  | void
     review 80, wire 80 asked, ours 80       | paid unfenced lists=wire       | paid wire
     paid 80, ours 80                        | gone unfenced                  | PaidRowGone
-    failed 80, ours 80, lost 30             | gone unfenced                  | UpgradeNeeded
 
     # The ledger is restored.
     unknown                                 | paid names=ours                | LedgerLacksPayment
@@ -381,12 +374,10 @@ fn ledger(text: &'static str) -> InLedger {
     if !words.has("old") {
         message.has_due_date = Some(words.number("date").is_some());
     }
-    if !words.has("journal=none") {
-        let journal = message.journal.get_or_insert_default();
-        journal.void_row_decided = words.has("decided");
-        if let Some(amount) = words.number("rise") {
-            journal.rise.get_or_insert_default().amount_minor = amount;
-        }
+    let journal = message.journal.get_or_insert_default();
+    journal.void_row_decided = words.has("decided");
+    if let Some(amount) = words.number("rise") {
+        journal.rise.get_or_insert_default().amount_minor = amount;
     }
     let mut step = v1::NextStep::new(v1::NextStepKind::ListPayment, "", 0);
     if words.has("copy") {

@@ -55,7 +55,7 @@ impl Overview {
             loop {
                 let before = client.get_balances(&ids, false).await?;
                 let listed = list_all(&client).await?;
-                let report = client.collection_report(false).await?.unwrap_or_default();
+                let report = client.collection_report(false).await?;
                 let invoices = client.get_balances(&ids, false).await?;
                 if before.iter().map(summary).eq(invoices.iter().map(summary)) {
                     return Ok(Overview {

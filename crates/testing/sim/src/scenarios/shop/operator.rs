@@ -448,8 +448,10 @@ pub async fn recover(
     source: Option<SourceFiles>,
 ) -> Result<Recovery> {
     let env = client.env();
-    let mut options = recover::Options::default();
-    options.source = source.map(|source| source.config(env)).transpose()?;
+    let options = recover::Options {
+        source: source.map(|source| source.config(env)).transpose()?,
+        ..recover::Options::default()
+    };
     let gate = Gate::new(env.clone(), gate)?;
     recover::recover(&client, &gate, options, &Steps::default()).await
 }

@@ -194,11 +194,6 @@ impl InvoiceReview<'_, '_> {
                     amount,
                 });
             }
-            RefundRoute::ThenStrike => {
-                return Err(
-                    self.cannot_follow("that route is only for nodes without balances".to_owned())
-                );
-            }
         }
         Ok(())
     }
