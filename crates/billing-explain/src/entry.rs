@@ -182,7 +182,7 @@ pub fn minor_units(text: &str, currency: &str) -> Result<i64, Mistake> {
 
 /// As [`minor_units`], for an amount that may be zero, such as a share or a row's other money.
 pub fn minor_or_zero(text: &str, currency: &str) -> Result<i64, Mistake> {
-    let number = text.strip_suffix(currency).unwrap_or(text).trim();
+    let number = text.trim_suffix(currency).trim();
     let (whole, decimals) = number.split_once(['.', ',']).unwrap_or((number, ""));
     if whole == "0" && decimals.bytes().all(|digit| digit == b'0') {
         Ok(0)

@@ -183,7 +183,7 @@ pub(crate) fn about_action(field: &str, bound: &str, currency: &str) -> Option<S
 /// whether a clerk sees a free text at once, or under "Technical details".
 pub fn is_technical(text: &str) -> bool {
     let is_technical_word = |word: &str| {
-        let singular = word.strip_suffix('s').unwrap_or(word);
+        let singular = word.trim_suffix('s');
         TECHNICAL_WORDS.contains(&singular)
     };
     // A customer id such as `City%20Lease%20Ltd` is one word.

@@ -1,8 +1,10 @@
 //! How an application charges an invoice under a lease, also after lost responses and a suspend.
 
+use std::assert_matches;
+
 use billing_client::{AttemptOutcome, Client, Failure, Loss, Terms, v1};
 
-use crate::fake::{Fake, Fault, SECOND, assert_matches, both_ways, invoice};
+use crate::fake::{Fake, Fault, SECOND, both_ways, invoice};
 
 #[tokio::test]
 async fn four_calls_charge_an_invoice() -> anyhow::Result<()> {

@@ -1,6 +1,6 @@
 //! Which calls are repeated, to which node they go, and what their failures prove.
 
-use std::{future::pending, io, sync::Arc, time::Duration};
+use std::{assert_matches, future::pending, io, sync::Arc, time::Duration};
 
 use billing_client::{
     AttemptOutcome, Client, Failure, FencingToken, LeaseGuard, Rejection, WatchOptions, v1,
@@ -10,7 +10,7 @@ use billing_testkit::clock::IdleClock;
 use billing_types::{Command, DeclineCode, Finality, InvoiceId, RequeueInvoice};
 use futures::StreamExt;
 
-use crate::fake::{Fake, Fault, assert_matches, both_ways, eventually, invoice, soon};
+use crate::fake::{Fake, Fault, both_ways, eventually, invoice, soon};
 
 /// An address of the fake network that refuses connections.
 const DOWN: &str = "down:1";
@@ -310,7 +310,7 @@ fn a_refusal_after_a_lost_response_is_unknown() -> anyhow::Result<()> {
         // "Refused" would mean that nothing changed, and the caller would take attempt 1 for open.
         let settled = soon("the repeat's answer", settling).await??;
         assert_matches!(
-            settled,
+            &settled,
             Err(Failure::Unknown(status)) if status.message().contains("stale token")
         );
         Ok(())
@@ -354,7 +354,7 @@ fn a_later_time_out_does_not_hide_what_a_node_reported() -> anyhow::Result<()> {
         let release = client.release_lease("inv-7", FencingToken(1));
         let failed = soon("giving up", release).await?;
         assert_matches!(
-            failed,
+            &failed,
             Err(Failure::Unknown(status)) if !status.message().contains("no response")
         );
         assert_eq!(fake.count("ReleaseLease"), 2, "silence was met");

@@ -23,15 +23,6 @@ use tokio::time::Instant;
 
 pub const SECOND: Duration = Duration::from_secs(1);
 
-/// Asserts that a value matches a pattern, and prints the value if it does not.
-macro_rules! assert_matches {
-    ($value:expr, $($pattern:tt)+) => {
-        let value = &$value;
-        assert!(matches!(value, $($pattern)+), "{value:?}");
-    };
-}
-pub(crate) use assert_matches;
-
 /// Runs a test twice, on new nodes: its clients use a Pipeline, then a call for each request.
 pub fn both_ways(
     nodes: usize,

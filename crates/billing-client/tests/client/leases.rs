@@ -1,6 +1,7 @@
 //! How leases are acquired, given back, withdrawn and lost.
 
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -13,9 +14,7 @@ use billing_client::{AcquireOptions, Failure, Loss, Rejection, SessionOptions};
 use billing_env::RealClock;
 use billing_types::{AcquireLease, Command, ForceRelease, Requester, Seq, WaitMs};
 
-use crate::fake::{
-    Fake, Fault, SECOND, assert_matches, both_ways, eventually, invoice, session_with_ttl, soon,
-};
+use crate::fake::{Fake, Fault, SECOND, both_ways, eventually, invoice, session_with_ttl, soon};
 
 const TTL: Duration = Duration::from_secs(30);
 
@@ -237,7 +236,7 @@ fn a_refusal_names_the_holder_of_the_lease() -> anyhow::Result<()> {
         assert_matches!(
             ben.acquire("inv-7").await,
             Err(Failure::Rejected(Rejection::HeldByOther { holder, expires_in_ms, .. }))
-                if holder.as_str() == "ana" && (5_000..=10_000).contains(expires_in_ms)
+                if holder.as_str() == "ana" && (5_000..=10_000).contains(&expires_in_ms)
         );
         assert!(ben.try_acquire("inv-7").await?.is_none());
         assert!(

@@ -1,6 +1,6 @@
 //! Own charges in a crowd: bounded open calls, the budget of copies, back-off, and what a result says.
 
-use std::{sync::Arc, time::Duration};
+use std::{assert_matches, sync::Arc, time::Duration};
 
 use anyhow::Result;
 use billing_client::{
@@ -13,7 +13,7 @@ use futures::{FutureExt, future::join_all};
 use tokio::time::{Instant, sleep, timeout};
 use v1::finish_request::Outcome;
 
-use crate::fake::{Fault, PausedClock, SECOND, assert_matches};
+use crate::fake::{Fault, PausedClock, SECOND};
 
 const NODES: [&str; 3] = ["a:1", "b:1", "c:1"];
 const OPEN_CALLS_MAX: usize = 256;
@@ -107,7 +107,7 @@ async fn a_silent_cluster_costs_all_callers_one_time_out() -> Result<()> {
     let results = join_all((0..3 * OPEN_CALLS_MAX).map(|_| charge(&client))).await;
     assert!(started.elapsed() < DEADLINE + SECOND);
     for waiter in &results[OPEN_CALLS_MAX..] {
-        assert_matches!(waiter, Err(ChargeError::NotBegun(Failure::NotApplied(why))) if why.message().contains("never sent"));
+        assert_matches!(&waiter, Err(ChargeError::NotBegun(Failure::NotApplied(why))) if why.message().contains("never sent"));
     }
     let copies = server.calls.count("Begin") - OPEN_CALLS_MAX;
     assert!(copies <= 10 + 2 * 7, "{copies} copies in seven seconds");

@@ -1,12 +1,13 @@
 //! Many requests over one Pipeline: which of them share it, what its end proves, and which overtake
 //! others.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use billing_client::{AcquireOptions, Failure, FencingToken, Rejection, v1};
 use futures::{FutureExt, future::try_join_all};
 
-use crate::fake::{Fake, Fault, SECOND, assert_matches, eventually, session_with_ttl, soon};
+use crate::fake::{Fake, Fault, SECOND, eventually, session_with_ttl, soon};
 
 const TTL: Duration = Duration::from_secs(60);
 
@@ -184,7 +185,7 @@ async fn a_batch_returns_a_guard_or_the_holder_for_each_invoice() -> anyhow::Res
     let mut results = ana.acquire_each(&ids, options).await?;
     assert_eq!(results.len(), 3);
     assert_matches!(
-        results[1],
+        &results[1],
         Err(Failure::Rejected(Rejection::HeldByOther { holder, .. })) if holder.as_str() == "ben"
     );
     let third = results.remove(2)?;
@@ -196,7 +197,7 @@ async fn a_batch_returns_a_guard_or_the_holder_for_each_invoice() -> anyhow::Res
     let many = vec!["inv-1"; 1_001];
     let refused = ana.acquire_each(&many, options).await;
     assert_matches!(
-        refused,
+        &refused,
         Err(Failure::Rejected(Rejection::InvalidArgument { field, .. })) if field == "items"
     );
     drop(held);
@@ -231,7 +232,7 @@ async fn a_batch_whose_response_is_lost_is_repeated_and_gets_the_same_leases() -
         .renew_leases(leases.iter().map(renew).collect())
         .await?;
     for one in renewed {
-        assert_matches!(one, Ok(lease) if lease.expires_in_ms > 30_000);
+        assert_matches!(&one, Ok(lease) if lease.expires_in_ms > 30_000);
     }
     let release = |lease: &v1::Lease| v1::ReleaseLeaseRequest {
         invoice_id: lease.invoice_id.clone(),

@@ -1,5 +1,6 @@
 //! The one check that the cluster is new enough, and calls that a node does not have.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use anyhow::Result;
@@ -10,7 +11,7 @@ use futures::future::try_join_all;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::fake::{Fault, PausedClock, SECOND, assert_matches, both_ways};
+use crate::fake::{Fault, PausedClock, SECOND, both_ways};
 
 const NODES: [&str; 2] = ["a:1", "b:1"];
 

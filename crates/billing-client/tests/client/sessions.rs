@@ -1,11 +1,12 @@
 //! How long a session stays valid, and how it ends.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use billing_client::{AcquireOptions, Failure, Loss, Rejection, SessionOptions};
 use billing_types::{CloseSession, Command};
 
-use crate::fake::{Fault, SECOND, assert_matches, both_ways, eventually, session_with_ttl, soon};
+use crate::fake::{Fault, SECOND, both_ways, eventually, session_with_ttl, soon};
 
 #[test]
 fn a_session_outlives_its_ttl_while_keep_alives_arrive() -> anyhow::Result<()> {

@@ -1,12 +1,13 @@
 //! Submissions, lists and the audit log.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use billing_client::{Failure, Submitted, v1};
 use futures::TryStreamExt;
 use tonic::Status;
 
-use crate::fake::{Fake, Fault, assert_matches, invoice};
+use crate::fake::{Fake, Fault, invoice};
 
 fn invoices(count: usize) -> impl Iterator<Item = v1::Invoice> {
     (0..count).map(|nth| invoice(&format!("inv-{nth:05}")))

@@ -1,11 +1,13 @@
 //! Watches: where they begin, and that a broken stream neither loses nor repeats an event.
 
+use std::assert_matches;
+
 use billing_client::{Client, Failure, Rejection, WatchOptions, Watched, v1};
 use billing_proto::status::refused;
 use futures::{Stream, TryStreamExt};
 use tonic::Status;
 
-use crate::fake::{Fake, Fault, assert_matches};
+use crate::fake::{Fake, Fault};
 
 /// The next `count` events, without the progress items between them.
 async fn events(

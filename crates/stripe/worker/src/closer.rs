@@ -25,7 +25,7 @@ const CLOSED_AT_ONCE: usize = 4;
 /// The waits for an object that cannot be cancelled yet. A debit runs for days, and Stripe limits
 /// the reads of an account.
 const WAIT_FIRST: Duration = Duration::from_secs(2);
-const WAIT_MAX: Duration = Duration::from_secs(3_600);
+const WAIT_MAX: Duration = Duration::from_hours(1);
 
 /// Closes the objects of one provider account.
 pub struct Closer {

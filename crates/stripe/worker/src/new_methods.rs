@@ -30,7 +30,7 @@ const PAGE_SIZE: u32 = 500;
 /// The waits between two reads of a customer's default method are half the time since the decline,
 /// within these bounds. That gives about 80 reads in 30 days, and Stripe allows 500 per payment.
 const READ_WAIT_MIN: Duration = Duration::from_secs(5);
-const READ_WAIT_MAX: Duration = Duration::from_secs(12 * 3_600);
+const READ_WAIT_MAX: Duration = Duration::from_hours(12);
 const READS_AT_ONCE: usize = 4;
 
 /// An invoice that awaits a new payment method.

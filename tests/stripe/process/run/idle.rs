@@ -10,7 +10,7 @@ use billing_testkit::harness::{Cluster, TIMEOUT, invoice, wait_for, wait_until};
 use crate::common::TestBed;
 use crate::source::shop::{Billing, Shop};
 
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);
 /// An idle worker with the default TTL sends a keep-alive every 5 s. A busy one does every 3.3 s.
 const ENTRY_DISTANCE_MS_MIN: u64 = 4_000;
 

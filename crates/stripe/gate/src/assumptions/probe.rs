@@ -102,9 +102,7 @@ pub type ExperimentResult<T = ()> = Result<T, NotConfirmed>;
 
 /// Skips the experiment with the reason `otherwise`, unless it `applies`.
 pub fn needs(applies: bool, otherwise: &'static str) -> ExperimentResult {
-    applies
-        .then_some(())
-        .ok_or(NotConfirmed::Skipped(otherwise))
+    applies.ok_or(NotConfirmed::Skipped(otherwise))
 }
 
 /// A charge attempt for a test invoice.

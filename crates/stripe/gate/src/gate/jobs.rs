@@ -14,7 +14,7 @@ use crate::provider::{ChargeParams, Refusal, RetryAdvice};
 
 /// The longest wait before a caller's own retry reaches the bank. A daily job does not reach an
 /// invoice at the same hour each day, so this is well below a day.
-const CALLER_WAIT_MAX: Duration = Duration::from_secs(12 * 3_600);
+const CALLER_WAIT_MAX: Duration = Duration::from_hours(12);
 
 impl Gate {
     /// Returns the waits between the attempts after this refusal: the profile's, or shorter ones if

@@ -19,10 +19,10 @@ pub(super) const WAIT_MIN: Duration = Duration::from_secs(60);
 /// The wait after the first request that the provider has failed.
 const OUTAGE_WAIT_MIN: Duration = Duration::from_secs(1);
 /// The longest wait between two look-ups. Allows 120 of them in 30 days.
-const WAIT_MAX: Duration = Duration::from_secs(6 * 3_600);
+const WAIT_MAX: Duration = Duration::from_hours(6);
 /// The longest wait after an attempt that does not count. Allows 45 attempts in 30 days, and an
 /// attempt usually takes five to seven reads.
-const ATTEMPT_WAIT_MAX: Duration = Duration::from_secs(16 * 3_600);
+const ATTEMPT_WAIT_MAX: Duration = Duration::from_hours(16);
 /// A running payment is looked up after at most this many times `pending_every`.
 const PENDING_FACTOR_MAX: u32 = 6;
 
@@ -33,7 +33,7 @@ pub(super) const CUSTOMER_PRESENT_S: u64 = 3_600;
 const TRANSFER_AWAITED_S: u64 = 7 * 86_400;
 /// How long an invoice waits for an operator to correct a refused customer or payment method. The
 /// default retries after a bank's decline take as long.
-const PAYER_AWAITED: Duration = Duration::from_secs(14 * 86_400);
+const PAYER_AWAITED: Duration = Duration::from_hours(14 * 24);
 
 /// Returns the wait after an attempt that does not count against the retry schedule. It begins at
 /// `WAIT_MIN` and doubles with each attempt of the invoice, up to `ATTEMPT_WAIT_MAX`.

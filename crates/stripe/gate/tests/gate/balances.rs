@@ -12,7 +12,7 @@ use crate::earlier::{BY_CARD, invoiced};
 use crate::proxy::{Proxy, Script};
 use crate::world::{VISA, World, id};
 
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 
 /// The customer pays on the shop's page. `customer` is empty for a guest.
 pub async fn pay(world: &World, customer: &str, amount: u64, more: &str) -> String {

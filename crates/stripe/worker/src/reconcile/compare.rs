@@ -71,7 +71,7 @@ impl Default for CompareOptions {
     fn default() -> CompareOptions {
         CompareOptions {
             fix: false,
-            look_back: Duration::from_secs(60 * 86_400),
+            look_back: Duration::from_hours(60 * 24),
             wait: Duration::from_secs(15),
             ignore_unnamed: false,
             allow_idle_account: false,

@@ -28,7 +28,7 @@ use crate::stop::StopSignal;
 
 /// How long an invoice waits whose row needs an operator. Longer than the default of `--patience`,
 /// so that `--until-empty` does not wait for it.
-const HOLD_FOR: Duration = Duration::from_secs(15 * 60);
+const HOLD_FOR: Duration = Duration::from_mins(15);
 /// The ledger refuses to correct a leased invoice. For this time no worker claims it.
 const CORRECT_WITHIN: Duration = Duration::from_secs(1);
 

@@ -27,7 +27,7 @@ use super::write_back::WriteBack;
 /// The pause after a scan is this many times as long as its work took, up to [`PAUSE_MAX`].
 const PAUSE_FACTOR: u32 = 9;
 /// A scan also takes long if the machine was suspended, or the database did not answer.
-const PAUSE_MAX: Duration = Duration::from_secs(10 * 60);
+const PAUSE_MAX: Duration = Duration::from_mins(10);
 /// The longest rest between two batches.
 const REST_MAX: Duration = Duration::from_secs(1);
 /// A table may outgrow its indexes while the worker runs. After a rescan whose work took this long,

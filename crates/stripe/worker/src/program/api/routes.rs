@@ -37,7 +37,7 @@ const EVENTS_DEFAULT: usize = 100;
 const EVENTS_MAX: usize = 1_000;
 /// A day begins up to 14 hours earlier in the caller's time zone than in UTC.
 const ZONE_AHEAD_MS_MAX: u64 = 14 * 3_600_000;
-const DAY_LENGTH: Duration = Duration::from_secs(24 * 3_600);
+const DAY_LENGTH: Duration = Duration::from_hours(24);
 
 type Id<T = String> = Result<Path<T>, PathRejection>;
 
