@@ -311,7 +311,6 @@ impl Streamed for v1::ChargeStreamRequest {
         match self.request.as_ref()? {
             charge_stream_request::Request::Begin(_) => Some(Method::Begin),
             charge_stream_request::Request::Finish(_) => Some(Method::Finish),
-            _ => None,
         }
     }
 }

@@ -183,7 +183,7 @@ impl PeerClient {
         done.unwrap_or_else(|_| Err(self.timeout(action, limit)))
     }
 
-    /// Fails for a node of a version that is too old, so that it gives no vote and gets no entry.
+    /// Fails for a node that has named a release which is too old.
     fn link(&self) -> Rpc<Link> {
         let releases = &self.network.peer_releases;
         releases.check(self.target).map_err(failure)?;

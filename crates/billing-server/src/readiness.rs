@@ -4,3 +4,6 @@
 pub type Readiness = Result<(), &'static str>;
 
 pub(crate) const STARTING: &str = "the node is starting";
+/// A node gives this reason only after a quorum has confirmed its leader.
+pub(crate) const AWAITS_UPGRADE: &str =
+    "the upgrade is not finished: start every member with this version, or remove it";

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use crate::node::bounds::{WATCH_LAG_MAX, WATCHERS_MAX};
 use crate::node::{CallError, Consistency, Node, awaits_upgrade};
 use crate::raft::runtime::spawn;
-use crate::readiness::STARTING;
+use crate::readiness::{AWAITS_UPGRADE, STARTING};
 use crate::services::{self, Backend, Searches, Watchers};
 
 pub use crate::readiness::Readiness;
@@ -268,7 +268,7 @@ fn readiness_of(ledger: &Ledger) -> Readiness {
     if ledger.ledger_id().is_none() {
         Err("the cluster is not bootstrapped yet")
     } else if awaits_upgrade(ledger) {
-        Err("the upgrade is not finished: start every member with this version, or remove it")
+        Err(AWAITS_UPGRADE)
     } else {
         Ok(())
     }

@@ -216,7 +216,7 @@ class ChargeResult:
     @property
     def needs_person(self) -> bool:
         """Whether the invoice is listed for a person. A paid invoice can be listed too."""
-        return self.state._needs_person
+        return self.state._needs_person or self.state.reason is ChargeReason.NEEDS_PERSON
 
 
 _REASONS = {reason.value: reason for reason in ChargeReason}

@@ -12,8 +12,9 @@ use billing_testkit::harness::{
 };
 
 use crate::shared::{
+    features::last_release,
     leadership::{NODE_FLAGS, check_changes_of_leader, make_leader},
-    upgrade::{compare_nodes, go_back, last_release, restart_node},
+    upgrade::{compare_nodes, go_back, restart_node},
 };
 
 /// The charges after each step. The provider loses a request and a reply among so many.
@@ -37,7 +38,7 @@ async fn restart_during_a_charge(
 #[tokio::test]
 #[ignore = "builds a released version first: make test-upgrade"]
 async fn a_cluster_is_upgraded_node_by_node_during_own_charges() -> Result<()> {
-    let release = last_release()?;
+    let release = last_release();
     let released = ReleasedPrograms::build(&[release.commit])?.remove(0);
     let old = released.billingd.as_path();
     let folder = tempfile::tempdir()?;

@@ -10,17 +10,12 @@ use billing_core::release::{Formats, RELEASE};
 use billing_testkit::harness::{Cluster, Finished, Signal, TIMEOUT, binary, run, wait_for};
 use serde_json::Value;
 
-use super::features::{RELEASES, Release};
+use super::features::Release;
 
 /// This node is killed, so the new version opens a folder that was not closed.
 const KILLED: usize = 1;
 /// An unoptimized node needs seconds for a backup of this ledger.
 pub const CTL_TIMEOUT: &str = "--timeout=2m";
-
-/// The only release from which a cluster is upgraded node by node.
-pub fn last_release() -> Result<&'static Release> {
-    RELEASES.last().context("no release")
-}
 
 /// Stops node `id`, and starts it with this `billingd`. `None`: today's.
 pub async fn restart_node(cluster: &mut Cluster, id: usize, billingd: Option<&Path>) -> Result<()> {

@@ -19,8 +19,9 @@ use billing_testkit::{
 use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::shared::{
+    features::last_release,
     leadership::{NODE_FLAGS, check_changes_of_leader, make_leader},
-    upgrade::{CTL_TIMEOUT, compare_nodes, go_back, last_release, restart_node, restore_with},
+    upgrade::{CTL_TIMEOUT, compare_nodes, go_back, restart_node, restore_with},
 };
 
 /// How many settled invoices a released node keeps in memory. It archives the older ones.
@@ -407,7 +408,7 @@ async fn exchange_snapshots(
 #[tokio::test]
 #[ignore = "builds a released version first: make test-upgrade"]
 async fn a_cluster_is_upgraded_node_by_node_during_a_charge_run() -> Result<()> {
-    let release = last_release()?;
+    let release = last_release();
     let released = ReleasedPrograms::build(&[release.commit])?.remove(0);
     let old = Some(released.billingd.as_path());
     let folder = tempfile::tempdir()?;

@@ -15,6 +15,7 @@ use tonic::{Response, Status};
 
 use crate::join::{channel, is_denied};
 use crate::raft::Peer;
+use crate::readiness::AWAITS_UPGRADE;
 
 /// For each call to a member.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -209,7 +210,8 @@ fn running_member(
     status: &v1::GetStatusResponse,
     replication: Result<v1::GetReplicationResponse, Status>,
 ) -> Answer {
-    let is_ready = status.not_ready.is_empty() && status.leader_id != 0;
+    // A cluster that awaits its upgrade charges again as soon as its last member has started.
+    let is_ready = matches!(status.not_ready.as_str(), "" | AWAITS_UPGRADE) && status.leader_id != 0;
     let replication = match replication {
         Ok(told) => Some(told),
         Err(_) if is_ready => None,
@@ -290,12 +292,14 @@ mod tests {
 
     #[test]
     fn a_member_that_tells_only_its_status_counts_as_running() {
-        for (leader_id, expected) in [
-            (1, "refused: node 1 is in a running cluster"),
-            (0, "refused: 2 of 3 voters are left"),
+        for (leader_id, not_ready, expected) in [
+            (1, "", "refused: node 1 is in a running cluster"),
+            (1, AWAITS_UPGRADE, "refused: node 1 is in a running cluster"),
+            (0, "", "refused: 2 of 3 voters are left"),
         ] {
             let status = v1::GetStatusResponse {
                 leader_id,
+                not_ready: not_ready.to_owned(),
                 ..Default::default()
             };
             let first = running_member(&status, Err(Status::unavailable("busy")));

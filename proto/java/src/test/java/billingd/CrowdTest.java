@@ -266,7 +266,7 @@ class CrowdTest {
     }
 
     @Test
-    void theFirstPausesStayShortBecauseOlderNodesSeemFullDuringAnElection() {
+    void theFirstPausesStayShort() {
         for (int replies = 1; replies <= 3; replies++) {
             assertEquals(Duration.ofMillis(250), Copies.backOff(replies));
         }

@@ -101,7 +101,7 @@ class NewsTest extends WithNode {
     }
 
     @Test
-    void aLookUpsReturnGoesAsNewsWhichOlderNodesTakeToo() throws Exception {
+    void aLookUpsReturnCounts() throws Exception {
         loseReply(4900);
         String key = client.readOwnInvoice(id).invoice().state().key();
         books.add(-4900L);
