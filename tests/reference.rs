@@ -69,6 +69,7 @@ fn the_pages_for_grpc_clients_name_no_internal_call() -> Result<()> {
     for page in [
         "../README.md",
         "clients/leases.md",
+        "reference/api.md",
         "reference/errors.md",
         "reference/events.md",
         "reference/grpc.md",

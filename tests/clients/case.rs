@@ -33,7 +33,7 @@ impl Case {
         self.is_burst() || self.has_outage()
     }
 
-    /// Whether an adapter that was written for release 0.7 may be unable to pass it.
+    /// Whether a user's own adapter runs it only with `--optional`.
     pub fn is_optional(&self) -> bool {
         self.has_many_invoices() || self.has(|step| matches!(step, Step::KeepConnections))
     }

@@ -18,6 +18,8 @@ const OF_PROGRAMS: &[&str] = &[
     "metrics",
     "openapi",
     "openapi-leases",
+    // No test makes this one: a page of the manual describes the difference, and has no example.
+    "pages",
     "worker-flags",
 ];
 

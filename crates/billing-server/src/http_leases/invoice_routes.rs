@@ -111,8 +111,7 @@ struct OwnInvoice {
     needs_person: bool,
     /// What the customer has paid too much. It is 0 during any question, open dispute or running
     /// payment, and for an excess of recorded transfers alone. billingd does not make a refund happen
-    /// only once: the sum stays until you report the refund. Absent before version 0.8.
-    #[schema(required = false)]
+    /// only once: the sum stays until you report the refund.
     to_refund_minor: i64,
 }
 

@@ -211,7 +211,8 @@ fn running_member(
     replication: Result<v1::GetReplicationResponse, Status>,
 ) -> Answer {
     // A cluster that awaits its upgrade charges again as soon as its last member has started.
-    let is_ready = matches!(status.not_ready.as_str(), "" | AWAITS_UPGRADE) && status.leader_id != 0;
+    let is_ready =
+        matches!(status.not_ready.as_str(), "" | AWAITS_UPGRADE) && status.leader_id != 0;
     let replication = match replication {
         Ok(told) => Some(told),
         Err(_) if is_ready => None,

@@ -20,7 +20,7 @@ pub(super) const OWN_CUSTOMER: &str = "billingd_customer_id";
 pub(super) const OWN_INVOICE: &str = "billingd_invoice_id";
 /// The key with the idempotency key of an instalment's attempt: see [`with_key`].
 const OWN_ATTEMPT: &str = "billingd_idempotency_key";
-/// The ledger id under which a worker of 0.4 sees an instalment's payment.
+/// The ledger id under which the payment of an instalment names its whole invoice.
 const INSTALMENT_LEDGER: &str = "billingd-instalment";
 /// The gate sets these, and finds its payments by them.
 pub(super) const OWN_KEYS: [&str; 6] = [
@@ -34,10 +34,11 @@ pub(super) const OWN_KEYS: [&str; 6] = [
 
 /// Returns the form `body` with the attempt's idempotency key added to the payment's metadata.
 ///
-/// A worker of 0.4 charges an instalment under the id of its whole invoice. It first cancels that
-/// invoice's unconfirmed PaymentIntents, but only if they have a ledger's key for that id. So an
-/// instalment gets such a key, of a ledger that does not exist, and its own under `OWN_ATTEMPT`.
-/// Of two simultaneous charges, the later one then cancels the earlier one, as with two ledgers.
+/// A worker whose settings do not name instalments charges one under the id of its whole invoice.
+/// It first cancels that invoice's unconfirmed PaymentIntents, but only if they have a ledger's key
+/// for that id. So an instalment gets such a key, of a ledger that does not exist, and its own under
+/// `OWN_ATTEMPT`. Of two simultaneous charges, the later one then cancels the earlier one, as with
+/// two ledgers.
 pub(super) fn with_key(body: &str, key: &IdempotencyKey) -> String {
     let name = |key: &str| format!("metadata[{key}]");
     let own_invoice = name(OWN_INVOICE);
