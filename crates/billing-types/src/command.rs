@@ -665,12 +665,6 @@ impl AttemptOutcome {
         }
     }
 
-    /// Whether the first release cannot read this outcome.
-    #[must_use]
-    pub fn needs_second_release(&self) -> bool {
-        self.min_release() > 1
-    }
-
     /// Creates the outcome that the customer paid the whole amount. `reference` is the provider's
     /// id of the payment.
     pub fn charged(reference: &str) -> Result<Self, OutOfBounds> {

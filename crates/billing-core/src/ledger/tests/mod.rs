@@ -3,7 +3,6 @@
 
 pub(crate) mod audit_records;
 pub(crate) mod damage;
-mod older_forms;
 mod packing;
 
 use std::collections::BTreeSet;
