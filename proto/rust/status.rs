@@ -39,8 +39,7 @@ pub const CLUSTER_OF: &str = "/cluster-of/";
 /// Metadata of a call: the name of the ledger that it is meant for. A node of another ledger answers
 /// FAILED_PRECONDITION. Also metadata of each response and error: the name of the node's ledger.
 pub const LEDGER: &str = "billing-ledger";
-/// A call to `/named/SERVICE/METHOD` is served only by a node that checks [`LEDGER`]. Nodes before
-/// version 0.7 answer UNIMPLEMENTED, and would otherwise apply the call to any ledger.
+/// The clients of 0.8 put this before the path of a call that names its [`LEDGER`].
 pub const NAMED: &str = "/named";
 
 const STATE_TYPE: &str = "type.googleapis.com/billing.v1.ChargeState";

@@ -7,7 +7,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use billing_proto::status::{LEDGER, NAMED, other_ledger};
+use billing_proto::status::{LEDGER, other_ledger};
 use http::{HeaderMap, HeaderValue, Request};
 use tonic::{Code, Status, body::Body};
 
@@ -81,11 +81,6 @@ impl LedgerName {
         let path = request.uri().path();
         if !self.is_setting && !self.covers(path.contains(OWN_SERVICES)) {
             return None;
-        }
-        if self.is_setting
-            && let Ok(named) = format!("{NAMED}{path}").parse()
-        {
-            *request.uri_mut() = named;
         }
         let name = self.name.get();
         if let Some(name) = name {
