@@ -33,7 +33,9 @@ impl Client {
             let response = unary::call(channel, &request).await?;
             check.note(response.get_ref());
             if check.has_passed() {
-                Ok(response.map(drop))
+                // Without the leader's address, so that the first call still goes to an endpoint.
+                // That may be a tunnel, or the follower that is to answer a stale read.
+                Ok(Response::new(()))
             } else {
                 Err(too_old(response.get_ref()))
             }

@@ -44,7 +44,6 @@ fn a_call_is_repeated_at_once_at_the_leader_that_an_error_names() -> anyhow::Res
     both_ways(2, async |fake| {
         // Both nodes are endpoints. Either may get the first attempt, whose error names node 1.
         let client = fake.builder().build()?;
-        client.check_release().await?;
         fake.set_hint(&fake.addresses[1]);
         fake.fail_next("BeginCharge", [Fault::NotApplied]);
         let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
