@@ -235,7 +235,7 @@ pub fn row_counting(found: &v1::InvoiceBalance, entry_id: &str) -> Result<v1::Ro
         return Err(OutOfBounds::new("invoice_id", bound));
     }
     if found.source.is_empty() || found.row_closed || found.row_open_minor == 0 {
-        let bound = "that of an open row, in an upgraded cluster";
+        let bound = "that of an open row";
         return Err(OutOfBounds::new("invoice_id", bound));
     }
     let mut entries = found.balance.clone().unwrap_or_default().entries;

@@ -87,7 +87,7 @@ impl Client {
 
     /// Takes back an acquire whose response was lost, by its session and sequence number: ends its
     /// lease or its place in the queue. A copy of the acquire that arrives later is refused. Safe
-    /// to repeat. Returns whether it ended a lease. Unlike [`Client::withdraw_invoice`], this
+    /// to repeat. Returns whether it ended a lease. Unlike [`Client::cancel_debt`], this
     /// cancels no invoice.
     pub async fn withdraw(&self, session: SessionId, seq: u64) -> Result<bool, Failure> {
         Ok(self.send(by_seq(session, seq)).await?.was_current)

@@ -118,9 +118,9 @@ impl Expected {
         }
         let code = headers.get("grpc-status");
         match code.map_or(Code::Ok, |code| Code::from_bytes(code.as_bytes())) {
-            Code::Ok => Err(Status::unknown("the answer does not name its ledger")),
-            Code::Unimplemented => Err(like_a_node_that_is_down(
-                "this node does not name its ledger: upgrade it to version 0.8 or later".to_owned(),
+            Code::Ok => Err(Status::unknown(
+                "the answer does not name its ledger: the node needs version 0.8 or later, and a \
+                 proxy must pass its headers on",
             )),
             _ => Ok(()),
         }

@@ -288,7 +288,7 @@ fn reason_value(collection: &v1::Collection) -> Option<String> {
     name_if_set(collection.reason, name, "PERSON_REASON_")
 }
 
-/// The CSV columns of the invoice's case, with their names.  
+/// The CSV columns of the invoice's case, with their names.
 fn collection_cells(state: &InvoiceFacts) -> [(&'static str, String); 2] {
     let collection = state.message().collection.as_ref();
     [
@@ -785,7 +785,7 @@ pub fn sum_or_question(state: &InvoiceFacts, minor: Option<i64>) -> String {
 }
 
 /// The CSV columns of a balance, with their names: the sums in minor units, the payment date, and
-/// all entries in one cell.  
+/// all entries in one cell.
 pub fn balance_cells(
     state: &InvoiceFacts,
     payment_date: Option<Timestamp>,

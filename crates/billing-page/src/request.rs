@@ -2,7 +2,7 @@
 //! mistakes, like those of `billingctl`. Calls nothing.
 //!
 //! An action on money is an `Act` with the version of the invoice's journal, so the ledger refuses
-//! it once the invoice has changed.  
+//! it once the invoice has changed.
 
 use billing_explain::deferral;
 use billing_explain::entry::{

@@ -170,27 +170,30 @@ async fn a_lost_member_is_removed_or_replaced_before_the_upgrade_is_finished() -
 #[tokio::test]
 #[ignore = "builds a released version first: make test-upgrade"]
 async fn todays_billingctl_prepares_an_old_cluster_and_touches_no_invoice() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut old = OldCluster::start("0.7", folder.path()).await?;
-    let cluster = &old.cluster;
-    for call in [&["cluster", "status"][..], &["doctor"]] {
-        let ran = cluster.billingctl(call).await?;
-        ran.expect(0, &["older than 0.8", "take a backup"])?;
+    for version in VERSIONS {
+        let folder = tempfile::tempdir()?;
+        let mut old = OldCluster::start(version, folder.path()).await?;
+        let cluster = &old.cluster;
+        for call in [&["cluster", "status"][..], &["doctor"]] {
+            let ran = cluster.billingctl(call).await?;
+            ran.expect(0, &["older than 0.8", "take a backup"])?;
+        }
+        for call in [["invoice", "get", "inv-0"], ["lease", "acquire", "inv-0"]] {
+            let ran = cluster.billingctl(&call).await?;
+            ran.expect(2, &["needs 0.8 or later", "nothing changed"])?;
+        }
+        let backups = folder.path().join("backups");
+        let backups = backups.to_str().context("a path")?;
+        for call in [
+            &["cluster", "backup", "--dir", backups][..],
+            &["cluster", "members"],
+            &["cluster", "remove", "3", "--allow-even"],
+        ] {
+            cluster.billingctl(call).await?.expect(0, &[])?;
+        }
+        old.cluster.stop().await?;
     }
-    for call in [["invoice", "get", "inv-0"], ["lease", "acquire", "inv-0"]] {
-        let ran = cluster.billingctl(&call).await?;
-        ran.expect(2, &["needs 0.8 or later", "nothing changed"])?;
-    }
-    let backup = folder.path().join("old.backup");
-    let backup = backup.to_str().context("a path")?;
-    for call in [
-        &["cluster", "backup", "--out", backup][..],
-        &["cluster", "members"],
-        &["cluster", "remove", "3", "--allow-even"],
-    ] {
-        cluster.billingctl(call).await?.expect(0, &[])?;
-    }
-    old.cluster.stop().await
+    Ok(())
 }
 
 /// The operator upgrades node by node, although these versions need all nodes stopped.

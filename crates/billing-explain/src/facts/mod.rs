@@ -148,7 +148,7 @@ pub struct EntryFacts {
     /// The payment is a bank debit, which the customer's bank can return even after a refund. For an
     /// application's payment that is a guess, because it was pending.
     pub is_debit: bool,
-    /// A person has recorded it, and the provider has not reported it.  
+    /// A person has recorded it, and the provider has not reported it.
     pub is_typed: bool,
     /// The provider's id of the paying customer, if the ledger has compared it with the payer.
     pub provider_customer: Option<CustomerId>,
@@ -378,7 +378,7 @@ impl InvoiceFacts {
         self.awaited.is_some()
     }
 
-    /// Whether the node has named a next step of this kind.  
+    /// Whether the node has named a next step of this kind.
     pub fn names_step(&self, kind: v1::NextStepKind) -> bool {
         self.named_step
             .as_ref()

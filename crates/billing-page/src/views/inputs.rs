@@ -69,7 +69,7 @@ pub fn inputs(visit: &Visit<'_>, request: &Request<'_>) -> Html {
                     max=(request.now.date().to_string());
             }
         }
-        @if action.has_payment_date()  {
+        @if action.has_payment_date() {
             label {
                 "Paid on" small { "As the provider shows it. Leave it empty if it shows no day." }
                 input type="date" name="date" value=(form.date)

@@ -107,7 +107,11 @@ async fn into_folder(
 ) -> Result<Exit, Problem> {
     // This read needs a quorum, and leads the client to the leader. A node that is cut off would
     // send the same old ledger every day, and these copies would replace the newer ones.
-    context.cluster.client().await?.ledger(false).await?;
+    match context.cluster.client().await?.ledger(false).await {
+        // A backup is never refused for a version, and nodes before 0.3 lack this call.
+        Err(Failure::NotApplied(status)) if status.code() == Code::Unimplemented => {}
+        read => drop(read?),
+    }
     let ledger = LedgerId::new(&context.cluster.status().await?.ledger_id)
         .map_err(|_| Problem::failed("the cluster is not bootstrapped yet", "repeat"))?;
     let folder = BackupFolder::new(dir, &ledger, context.now());

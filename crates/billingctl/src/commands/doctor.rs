@@ -50,13 +50,16 @@ pub async fn run(mut context: Context<'_, '_>, args: &Doctor) -> Result<Exit, Pr
     let damage = damage(cluster, &survey).await;
     let mut checks = examine_nodes(&survey, &damage);
     // Otherwise the check `version` or `ledger` says why no invoice can be read.
-    if is_release_in_use(survey.statuses()) {
+    let is_served = is_release_in_use(survey.statuses());
+    if is_served {
         checks.extend(ledger_checks(cluster, &survey, &context.env).await);
     }
     let expiries = expiries(&context, &survey).await;
     checks.extend(expiries.map(|expiries| expiries.check(context.env.clock.wall_ms())));
     checks.extend(access::check(&ask_members(cluster, &survey).await));
-    checks.extend(workers::check(&announced_workers(cluster, &survey).await));
+    if is_served {
+        checks.extend(workers::check(&announced_workers(cluster, &survey).await));
+    }
     let replications = replications(cluster, &survey).await;
     checks.extend(replication::checks(&survey, &replications));
     checks.extend(damage_check(&damage));

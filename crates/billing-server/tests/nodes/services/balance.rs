@@ -1,5 +1,5 @@
 //! BalanceService: part payments, the charge of the remainder, rows of a table, and the notes that
-//! tell clients of earlier releases about them.
+//! describe them.
 
 use std::assert_matches;
 

@@ -233,7 +233,7 @@ async fn a_history_of_any_length_is_read_in_pages_and_the_first_has_the_newest_r
     fill_history(&cluster, "inv-7", 2_200).await?;
     fill_history(&cluster, "inv-8", 1).await?;
 
-    // A client of the first release knows no pages and reads only this response.
+    // A client that follows no pages reads only this response.
     let mut invoices = cluster.invoices(1);
     let first = invoices
         .get_invoice_history(history("inv-7"))

@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use crate::failure::Problem;
 
 /// Returns each name with each invoice that has it as a payment's id or as a reference. Waits while
-/// the node indexes its archive.  
+/// the node indexes its archive.
 pub async fn invoices_of<'a>(
     client: &Client,
     names: &[&'a str],

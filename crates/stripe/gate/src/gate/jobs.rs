@@ -19,7 +19,7 @@ const CALLER_WAIT_MAX: Duration = Duration::from_hours(12);
 impl Gate {
     /// Returns the waits between the attempts after this refusal: the profile's, or shorter ones if
     /// only the invoice's application retries. The ledger keeps those retries within the card
-    /// networks' limits.  
+    /// networks' limits.
     pub(super) async fn retry_schedule(
         &self,
         ledger: &impl LedgerPort,

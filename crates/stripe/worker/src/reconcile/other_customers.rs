@@ -10,7 +10,7 @@ use super::ledger::ComparedInvoice;
 use super::report::{Finding, FindingKind};
 
 impl InvoiceCase {
-    /// Moves those charges from `charges` to `by_others`.  
+    /// Moves those charges from `charges` to `by_others`.
     pub fn set_aside_other_customers(&mut self) {
         let ledger = &self.ledger;
         let is_by_other = |known: &mut ChargeWithReturns| {

@@ -209,7 +209,7 @@ impl StatedInvoice {
     }
 
     /// Whether the invoice is PAID and still has money, and no operator has said what becomes of
-    /// that money if its row is void.  
+    /// that money if its row is void.
     pub fn is_paid_without_answer(&self) -> bool {
         let facts = &self.facts;
         self.has_status(InvoiceStatus::Paid)
