@@ -69,6 +69,14 @@ pub fn breaking_changes(released: &Value, today: &Value) -> Vec<String> {
             facts.retain(|fact| !fact.starts_with("pattern ") || now.contains(fact));
         }
     }
+    // A status that is gone is one difference of its route, and not one for each of its fields.
+    released.0.retain(|subject, _| {
+        let Some((route, rest)) = subject.split_once(" responses ") else {
+            return true;
+        };
+        let status = rest.split(' ').next().unwrap_or_default();
+        today.0.contains_key(&format!("{route} responses {status}"))
+    });
     let gone = released.missing_in(&today);
     // A released part of a request may gain fields and values. Any other new fact restricts it.
     today.0.retain(|subject, facts| {
