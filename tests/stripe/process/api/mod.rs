@@ -7,7 +7,6 @@ mod deferrals;
 mod entrances;
 mod events;
 mod fields;
-mod instalment_race;
 mod instalments;
 mod jobs;
 mod mail;

@@ -34,11 +34,9 @@ pub(super) const OWN_KEYS: [&str; 6] = [
 
 /// Returns the form `body` with the attempt's idempotency key added to the payment's metadata.
 ///
-/// A worker whose settings do not name instalments charges one under the id of its whole invoice.
-/// It first cancels that invoice's unconfirmed PaymentIntents, but only if they have a ledger's key
-/// for that id. So an instalment gets such a key, of a ledger that does not exist, and its own under
-/// `OWN_ATTEMPT`. Of two simultaneous charges, the later one then cancels the earlier one, as with
-/// two ledgers.
+/// An instalment gets a key for its whole invoice, of a ledger that does not exist, and its own key
+/// under `OWN_ATTEMPT`. This must stay as it is: a worker may continue an attempt that an earlier
+/// version has begun, and Stripe refuses a repeated idempotency key with other parameters.
 pub(super) fn with_key(body: &str, key: &IdempotencyKey) -> String {
     let name = |key: &str| format!("metadata[{key}]");
     let own_invoice = name(OWN_INVOICE);
