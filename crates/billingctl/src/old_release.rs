@@ -15,7 +15,7 @@ pub fn is_release_in_use<'a>(nodes: impl IntoIterator<Item = &'a GetStatusRespon
 
 /// What an operator must know about such a cluster.
 pub struct OldRelease {
-    /// The cluster serves nobody. False: it still serves the programs of its own version.
+    /// The cluster serves no client. False: it still serves the programs of its own version.
     pub is_stopped: bool,
     pub said: String,
     pub next: String,

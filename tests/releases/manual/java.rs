@@ -33,7 +33,8 @@ pub async fn run(clients: Clients) -> Result<()> {
         return Ok(());
     }
     let mut shop = Shop::start(clients, 1).await?;
-    let (manual, reader) = (&mut shop.manual, &mut shop.reader);
+    let manual = &mut shop.manual;
+    let reader = &mut shop.reader;
     reader.set("SOURCES", shop.proto.join("java/src/main/java"));
     reader.set("CLASSPATH", format!("classes:{GSON}"));
     // With these flags, a short program needs less CPU time.
