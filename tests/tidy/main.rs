@@ -27,7 +27,7 @@ const FILE_LINES_MAX: usize = 900;
 const GROUPS: [&str; 3] = ["support", "testing", "stripe"];
 
 /// For each crate, the workspace crates that it may have in `[dependencies]`.
-const DEPENDENCIES: [(&str, &[&str]); 26] = [
+const DEPENDENCIES: [(&str, &[&str]); 27] = [
     ("billing-access", &["billing-env"]),
     ("billing-tls", &["billing-access", "billing-env"]),
     ("billing-observe", &["billing-access", "billing-env"]),
@@ -45,7 +45,11 @@ const DEPENDENCIES: [(&str, &[&str]); 26] = [
     ("billing-settings", &["billing-env"]),
     ("billing-types", &[]),
     ("billing-leases", &["billing-types"]),
-    ("billing-core", &["billing-leases", "billing-types"]),
+    ("billing-account", &["billing-types"]),
+    (
+        "billing-core",
+        &["billing-account", "billing-leases", "billing-types"],
+    ),
     ("billing-env", &[]),
     // billing-types is an optional dependency, for builds that can switch safety rules off.
     ("billing-store", &["billing-types", "billing-env"]),
@@ -272,7 +276,12 @@ const RESTRICTED_WORDS: &[(&[&str], &[&str], &str)] = &[
 ];
 
 /// The crates whose code runs in `apply`.
-const LEDGER_CRATES: [&str; 3] = ["billing-types", "billing-leases", "billing-core"];
+const LEDGER_CRATES: [&str; 4] = [
+    "billing-types",
+    "billing-leases",
+    "billing-account",
+    "billing-core",
+];
 
 /// The other dependencies of those crates. None reads a clock, does I/O or uses randomness.
 const LEDGER_DEPENDENCIES: [&str; 7] = [

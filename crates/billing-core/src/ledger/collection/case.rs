@@ -2,6 +2,7 @@
 //! and event about that comes from [`Ledger::collection`]. Changes nothing, and no rule about money
 //! depends on it.
 
+use billing_account::Account;
 use billing_leases::Attempt;
 
 use super::workers::Workers;
@@ -11,7 +12,7 @@ use crate::ids::WallTime;
 use crate::ledger::Ledger;
 use crate::ledger::attempt::attempts::MANUAL;
 use crate::ledger::legacy::Addition;
-use crate::ledger::money::account::Account;
+use crate::ledger::money::next_step::step_outside_review;
 use crate::ledger::query::ages::attempted_or_due_at;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::{
@@ -306,7 +307,7 @@ impl Invoice {
         // A FAILED invoice is listed for its own reason.
         let asks_total = self.phase != Phase::Failed && self.asks_for_total(account);
         let is_asked_early =
-            !matches!(self.phase, Phase::Review(_)) && account.step_outside_review().is_some();
+            !matches!(self.phase, Phase::Review(_)) && step_outside_review(account).is_some();
         if is_asked || asks_total || is_asked_early || account.balance.gap > 0 {
             Some(PersonReason::Question)
         } else if !account.book.open_disputes.is_empty() {

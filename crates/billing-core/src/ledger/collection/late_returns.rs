@@ -4,9 +4,10 @@
 //! of 49 is cancelled with 30 paid, and a bank then returns the 30. Nothing is due, although the
 //! merchant has meant to give up only 19.
 
+use billing_account::Account;
+
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
-use crate::ledger::money::account::Account;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::rejection::Rejection;

@@ -4,12 +4,13 @@
 //! or in the archive, converts when its money next changes. If today's rules then give other sums
 //! than the old ones, the journal notes both, and an operator decides.
 
+use billing_account::Account;
+
 use crate::entry::EntryKind;
 use crate::ids::{AmountMinor, InvoiceId};
 use crate::journal::{Doubt, EntryDate, Fact, FactKind, Origin, Posting};
 use crate::journal_view::RuleChange;
 use crate::ledger::Ledger;
-use crate::ledger::money::account::Account;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::legacy_entry::{Decision, Entry, Question};

@@ -4,13 +4,13 @@
 //! The upgrade converts the invoices in memory whose sums can differ. Any other one, also in the
 //! archive, converts when its money or its total next changes.
 
+use billing_account::{Account, Line, Question, Returned};
+
 use super::Addition;
 use crate::entry::EntryKind;
 use crate::ids::InvoiceId;
 use crate::journal::{Fact, FactKind, Origin};
 use crate::ledger::Ledger;
-use crate::ledger::money::account::{Account, Question};
-use crate::ledger::money::book::{Line, Returned};
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::own_charge::waiver;
 use crate::ledger::record::invoice_handle::InvoiceHandle;

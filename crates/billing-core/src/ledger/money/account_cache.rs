@@ -2,7 +2,8 @@
 
 use std::sync::{Arc, OnceLock};
 
-use super::account::Account;
+use billing_account::Account;
+
 use crate::currency::Currency;
 use crate::journal::Fact;
 

@@ -5,8 +5,8 @@
 //! Such an entry is *early*. A *hold* is a postponement with a typed reason. [`Awaited`] names the
 //! owner and the customer that the debt is expected to have.
 
-use super::account::Account;
-use super::book::Line;
+use billing_account::{Account, Line};
+
 use super::status::MoneyChangeCause;
 use crate::command::{CancelDebt, HoldInvoice, RecordEntry};
 use crate::debt::{Awaited, Owner, StopReason};

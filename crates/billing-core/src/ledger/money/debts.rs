@@ -2,7 +2,8 @@
 //! to create the invoice with its customer, amount and currency, or to replace that version by a
 //! newer one. Each version is a *statement*. See docs/internals/debts.md.
 
-use super::account::Question;
+use billing_account::Question;
+
 use super::status::MoneyChangeCause;
 use crate::audit::AuditEvent;
 use crate::collection::UnpaidCause;

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
+use billing_account::{Account, Question};
 use billing_leases::Host;
 
-use super::account::{Account, Question};
 use super::status::MoneyChangeCause;
 use crate::audit::AuditEvent;
 use crate::command::{CancelDebt, Charged, EntryAnswer, RequeueInvoice, ResolveCharge};

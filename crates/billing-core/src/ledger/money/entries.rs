@@ -1,8 +1,8 @@
 //! Records payments, transfers and credit notes. Money that has moved is always recorded, and an id
 //! that is known changes nothing.
 
-use super::account::{Account, Question};
-use super::book::Line;
+use billing_account::{Account, Line, Question};
+
 use super::status::MoneyChangeCause;
 use crate::audit::AuditEvent;
 use crate::command::{Charged, MarkInvoicePaid, RecordEntry};
@@ -19,14 +19,12 @@ use crate::money::Money;
 use crate::rejection::{Bound, Rejection, invalid};
 use crate::reply::{AttemptState, Reply, ReviewReason};
 
-impl Account {
-    /// The amount of an entry that names none: the amount due, or else the gap.
-    fn rest(&self) -> u64 {
-        if self.balance.due > 0 {
-            self.balance.due
-        } else {
-            self.balance.gap
-        }
+/// The amount of an entry that names none: the amount due, or else the gap.
+fn rest_of(account: &Account) -> u64 {
+    if account.balance.due > 0 {
+        account.balance.due
+    } else {
+        account.balance.gap
     }
 }
 
@@ -242,7 +240,7 @@ impl Ledger {
         let implied = match (attempt, keyed) {
             (Some(attempt), _) => attempt.extension.amount,
             (None, Some(_)) => None,
-            (None, None) => AmountMinor::new(account.rest()).ok(),
+            (None, None) => AmountMinor::new(rest_of(&account)).ok(),
         };
         payment.number = Some(number);
         payment.amount = payment.amount.or(implied).or(invoiced);
@@ -494,7 +492,7 @@ impl Ledger {
                 || owed.rise.is_some()
                 || invoice.lacks_total(&owed)
                 || owed.asked(Question::RefundPurpose).next().is_some();
-            if (owed.rest() == 0 && !invoice.awaits_debt()) || is_amount_unknown {
+            if (rest_of(&owed) == 0 && !invoice.awaits_debt()) || is_amount_unknown {
                 Self::check_not_charged(invoice)?;
                 let bound = if is_amount_unknown {
                     "set: it is not clear how much is due"
@@ -503,7 +501,7 @@ impl Ledger {
                 };
                 return Err(invalid("amount_minor", bound));
             }
-            transfer.amount = AmountMinor::new(owed.rest()).ok();
+            transfer.amount = AmountMinor::new(rest_of(&owed)).ok();
             transfer.pays_rest = true;
         } else if self.takes_totals() && invoice.is_rest_of_row(record.amount) {
             transfer.pays_rest = true;
@@ -526,7 +524,7 @@ impl Ledger {
             return invoice.status_reply();
         }
         let mut note = self.posting(record);
-        note.amount = note.amount.or(AmountMinor::new(account.rest()).ok());
+        note.amount = note.amount.or(AmountMinor::new(rest_of(&account)).ok());
         self.check_credit(invoice, &account, note.amount.map(AmountMinor::get))?;
         invoice.check_entry_limit(&account)?;
         let doubt = invoice.doubt_after_lowering(&account, &note);

@@ -6,7 +6,8 @@
 //! A part payment or a correction ends nothing, because the ledger cannot tell a repeat from a new
 //! one.
 
-use super::account::Account;
+use billing_account::Account;
+
 use super::status::MoneyChangeCause;
 use crate::audit::AuditEvent;
 use crate::command::ReportLostChange;

@@ -23,25 +23,15 @@
 //! - `lost_changes.rs` asks about the changes that a restore may have lost.
 //! - `status.rs` then brings the status and the open attempt in line with the balance.
 
-pub(super) mod account;
 pub(super) mod account_cache;
 mod awaited;
-mod balance;
-pub(crate) mod book;
 mod debts;
 mod decisions;
 mod entries;
-mod gap;
-mod goodwill;
 mod lost_changes;
-mod movements;
-mod next_step;
-pub(super) mod own_sum;
+pub(super) mod next_step;
 mod payers;
-mod purposes;
-mod refunds;
 mod returns;
 pub(super) mod status;
-mod sums;
 mod undo;
 mod views;

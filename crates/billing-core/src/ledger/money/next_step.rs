@@ -3,8 +3,8 @@
 
 use std::cmp::Reverse;
 
-use super::account::{Account, Question};
-use super::book::Line;
+use billing_account::{Account, Line, Question};
+
 use crate::debt::{InvoiceNextStep, NextStepKind};
 use crate::entry::EntryKind;
 use crate::ids::Reference;
@@ -22,7 +22,7 @@ fn step(kind: NextStepKind, entry: Option<&Reference>, amount: u64) -> InvoiceNe
 
 impl Ledger {
     /// Returns what a person must do next about the invoice, or None if it needs no decision.
-    /// Outside REVIEW, that is only to state a missing debt, or [`Account::step_outside_review`].
+    /// Outside REVIEW, that is only to state a missing debt, or [`step_outside_review`].
     /// In REVIEW, the order is: state the debt, resolve the attempt, accept the sums
     /// of an upgrade, decide about another customer's payment, answer about a row, split a payment,
     /// state the total, decide about an entry, check a lost change, wait for a dispute, refund.
@@ -37,7 +37,7 @@ impl Ledger {
             return Some(step(NextStepKind::StateDebt, None, 0));
         }
         if !is_in_review {
-            return account.step_outside_review();
+            return step_outside_review(account);
         }
         if invoice.unresolved_attempt().is_some() {
             return Some(step(NextStepKind::ResolveAttempt, None, 0));
@@ -97,20 +97,18 @@ impl Ledger {
     }
 }
 
-impl Account {
-    /// Returns the step about a gap, or about the sum of an own invoice whose attempt still runs.
-    /// That attempt keeps the invoice out of REVIEW, and a debit can run for days.
-    pub(crate) fn step_outside_review(&self) -> Option<InvoiceNextStep> {
-        let gap = self.balance.gap;
-        if gap > 0 {
-            Some(step(NextStepKind::RecordLostEntries, None, gap))
-        } else if !self.book.has_one_sum {
-            None
-        } else if self.rule_change.is_some() {
-            Some(step(NextStepKind::AcceptNewRules, None, 0))
-        } else {
-            step_about_entry(self).filter(|step| step.kind == NextStepKind::ExplainRefund)
-        }
+/// Returns the step about a gap, or about the sum of an own invoice whose attempt still runs.
+/// That attempt keeps the invoice out of REVIEW, and a debit can run for days.
+pub(crate) fn step_outside_review(account: &Account) -> Option<InvoiceNextStep> {
+    let gap = account.balance.gap;
+    if gap > 0 {
+        Some(step(NextStepKind::RecordLostEntries, None, gap))
+    } else if !account.book.has_one_sum {
+        None
+    } else if account.rule_change.is_some() {
+        Some(step(NextStepKind::AcceptNewRules, None, 0))
+    } else {
+        step_about_entry(account).filter(|step| step.kind == NextStepKind::ExplainRefund)
     }
 }
 

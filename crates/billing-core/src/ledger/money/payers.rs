@@ -4,8 +4,8 @@
 //! For example, two shops share a provider account, and both have an order 1041. Ben's 30 for the
 //! other shop must not lower Ana's 80. But Ben may also be her employer, so only a person knows.
 
-use super::account::Account;
-use super::book::Line;
+use billing_account::{Account, Line};
+
 use super::status::MoneyChangeCause;
 use crate::audit::AuditEvent;
 use crate::command::{RecordCustomerPayment, RecordEntry, StrikePayment};

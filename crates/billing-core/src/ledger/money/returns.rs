@@ -2,8 +2,8 @@
 //! open or won dispute, a refund that has failed, a debit. Each of these is a fact of its own, and
 //! they may come in any order.
 
-use super::account::Account;
-use super::book::Line;
+use billing_account::{Account, Line};
+
 use super::status::MoneyChangeCause;
 use crate::audit::AuditEvent;
 use crate::command::{LowerDispute, PaymentNews, RecordEntry, ReportDisputeStage, ReportOnPayment};

@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use super::account::{Account, Question};
+use billing_account::{Account, Question, is_correction};
+
 use crate::audit::AuditEvent;
 use crate::collection::UnpaidCause;
 use crate::debt::ROW_CLOSED;
@@ -212,7 +213,7 @@ impl Ledger {
             origin,
             ..self.fact(invoice, kind)
         };
-        if super::movements::is_correction(&fact) {
+        if is_correction(&fact) {
             self.note_correction(invoice);
         }
         let invoice = invoice.change();

@@ -4,8 +4,8 @@
 //! - A *correction* gives a typed entry another amount or date.
 //! - A *strike* voids any entry. It gives the sums of an undo, but starts no charge.
 
-use super::account::{Account, Question};
-use super::book::{Line, standing_facts};
+use billing_account::{Account, Line, Question, standing_facts};
+
 use super::status::MoneyChangeCause;
 use crate::audit::AuditEvent;
 use crate::command::{Act, Action, CorrectEntry, RecordMoney, StrikePayment, UndoAction};
@@ -16,6 +16,7 @@ use crate::journal_view::{ActionKind, UndoWarning, UndoableAction};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::ledger::rows::void_rows::splits_of_answer;
+use crate::ledger::sharing::splits::check_keeps_outflows;
 use crate::ledger::{ActContext, Ledger};
 use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
@@ -196,7 +197,7 @@ impl Ledger {
             .and_then(|share| self.invoice(share.posting.share_of.as_ref()?))
             .filter(|holder| holder.account().book.share(id, &strike.invoice).is_some());
         if let Some((share, holder)) = share.zip(holder) {
-            share.check_keeps_outflows(0)?;
+            check_keeps_outflows(share, 0)?;
             holder.check_room()?;
             let payment = (holder.id.clone(), id.clone());
             self.append_split(&payment, &strike.invoice, 0, MoneyChangeCause::Other);

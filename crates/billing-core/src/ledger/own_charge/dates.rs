@@ -1,14 +1,14 @@
 //! Gives an entry the provider's date in place of one that the ledger has only assumed, so that its
 //! money counts in the right month.
 
+use billing_account::{Account, Line};
+
 use super::tracked::Report;
 use crate::command::{Resolution, ResolveCharge};
 use crate::ids::Reference;
 use crate::journal::{EntryDate, FactKind};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
-use crate::ledger::money::account::Account;
-use crate::ledger::money::book::Line;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;

@@ -10,6 +10,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use billing_account::{Book, Line, lost_here};
+
 use crate::audit::NotedChange;
 use crate::entry::EntryKind;
 use crate::event_view::{EventEntryView, EventInvoiceView};
@@ -17,8 +19,6 @@ use crate::ids::{AmountMinor, InvoiceId, Reference};
 use crate::journal::FactKind;
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
-use crate::ledger::money::book::{Book, Line};
-use crate::ledger::money::own_sum::lost_here;
 use crate::ledger::record::packed::unpack;
 use crate::ledger::record::state::Invoice;
 

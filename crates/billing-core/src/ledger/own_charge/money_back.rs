@@ -1,5 +1,7 @@
 //! Records the returns and refunds of own payments. `reversals.rs` decides whether one still counts.
 
+use billing_account::{Account, Line};
+
 use super::reversals::{BackKind, Direction};
 use super::tracked::{Order, Report, succeeded};
 use crate::audit::AuditEvent;
@@ -9,8 +11,6 @@ use crate::ids::{AmountMinor, AttemptNumber, Reference, WallTime};
 use crate::journal::{Doubt, FactKind, Origin};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
-use crate::ledger::money::account::Account;
-use crate::ledger::money::book::Line;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::rejection::{Rejection, invalid};

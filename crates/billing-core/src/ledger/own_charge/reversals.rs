@@ -4,13 +4,14 @@
 //! The news with the newest date decides, so its order of arrival does not matter. If the dates
 //! cannot tell, a person is asked.
 
+use billing_account::{Book, Line};
+
 use super::tracked::{Report, Source};
 use crate::command::{PaymentNews, ReportOnPayment};
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, Reference, WallTime};
 use crate::journal::{Doubt, EntryDate, FactKind, Origin, Posting};
 use crate::ledger::Ledger;
-use crate::ledger::money::book::{Book, Line};
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;

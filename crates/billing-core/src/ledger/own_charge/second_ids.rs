@@ -3,13 +3,13 @@
 //!
 //! The ledger never joins two ids by itself, because a library may have sent the request twice.
 
+use billing_account::{Account, Line, standing_facts};
+
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AttemptNumber, Evidence, Reference, WallTime};
 use crate::journal::{Doubt, FactKind, Posting};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
-use crate::ledger::money::account::Account;
-use crate::ledger::money::book::{Line, standing_facts};
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;

@@ -1,5 +1,6 @@
 //! Records that an own payment has succeeded, as news, a look-up or a person reports it.
 
+use billing_account::Question;
 use billing_leases::Attempt;
 
 use super::tracked::{Order, Report, Source, repeated_id, succeeded};
@@ -12,7 +13,6 @@ use crate::journal::{Doubt, FactKind};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::legacy::Addition;
-use crate::ledger::money::account::Question;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;

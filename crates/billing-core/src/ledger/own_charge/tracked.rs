@@ -1,6 +1,7 @@
 //! Keeps an invoice's tracked payments, finds a payment's entry and attempt, and puts reports about
 //! a payment in order. Records no money, and ends no attempt.
 
+use billing_account::Question;
 use billing_leases::{Attempt, Proof};
 
 use crate::command::PaymentStatus;
@@ -8,7 +9,6 @@ use crate::currency::Currency;
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, AttemptNumber, ClusterTime, Reference, WallTime};
 use crate::journal::Doubt;
-use crate::ledger::money::account::Question;
 use crate::ledger::record::state::Invoice;
 use crate::limits::TRACKED_PAYMENTS_MAX;
 use crate::own_payment::{Pending, TrackedPayment};

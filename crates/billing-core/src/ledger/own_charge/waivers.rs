@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
+use billing_account::{Account, Line, Question};
+
 use crate::command::RequeueInvoice;
 use crate::entry::EntryKind;
 use crate::ids::{AmountMinor, Evidence, Reference};
 use crate::journal::{Fact, FactKind, Origin, Waiver};
 use crate::ledger::Ledger;
-use crate::ledger::money::account::{Account, Question};
-use crate::ledger::money::book::Line;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
@@ -219,22 +219,20 @@ pub(crate) fn waiver(account: &Account, amount: i64, kept: Option<&Reference>) -
     }))
 }
 
-impl Account {
-    /// Returns how much of the excess a person may keep with this payment. One payment too many must be
-    /// refunded or struck, so that is 0 for several payments, unless the excess was once owed.
-    fn may_keep(&self, payment: &Line) -> u64 {
-        let excess = self.balance.to_refund;
-        let given_up = self
-            .sums
-            .own
-            .map_or(0, |own| own.given_up.max(0).unsigned_abs());
-        let may_keep_all =
-            excess <= given_up || self.received().count() == 1 || self.is_above_lower_total();
-        match self.question_about(payment.id()) {
-            Some(Question::PaidBeforeCancellation) => excess.min(given_up).min(payment.left()),
-            None if may_keep_all => excess,
-            Some(_) | None => 0,
-        }
+/// Returns how much of the excess a person may keep with this payment. One payment too many must be
+/// refunded or struck, so that is 0 for several payments, unless the excess was once owed.
+fn may_keep(account: &Account, payment: &Line) -> u64 {
+    let excess = account.balance.to_refund;
+    let given_up = account
+        .sums
+        .own
+        .map_or(0, |own| own.given_up.max(0).unsigned_abs());
+    let may_keep_all =
+        excess <= given_up || account.received().count() == 1 || account.is_above_lower_total();
+    match account.question_about(payment.id()) {
+        Some(Question::PaidBeforeCancellation) => excess.min(given_up).min(payment.left()),
+        None if may_keep_all => excess,
+        Some(_) | None => 0,
     }
 }
 
@@ -251,7 +249,7 @@ impl Invoice {
         let has_question = !account.questions.is_empty()
             || account.rule_change.is_some()
             || self.share_question().is_some();
-        let kept = account.may_keep(payment);
+        let kept = may_keep(account, payment);
         let open = account.sums.uncollected();
         // A review without a question waits for this command.
         let is_awaited = matches!(self.phase, Phase::Review(_)) && !self.needs_review();

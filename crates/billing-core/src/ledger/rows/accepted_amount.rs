@@ -1,10 +1,11 @@
 //! Finds the amount that stands in for the total of a row without one, in the gate's ceiling and
 //! against the row's first total. Reads only facts, and no conclusion of the account.
 
+use billing_account::standing_facts;
+
 use crate::ids::{AmountMinor, Reference};
 use crate::journal::{Fact, FactKind};
 use crate::journal_view::AcceptedAmount;
-use crate::ledger::money::book::standing_facts;
 
 /// An amount that the row has asked for.
 struct Asked<'a> {

@@ -1,15 +1,13 @@
 //! Says when a row without a total needs one, and hides what the ledger would have to guess. Only
 //! readers use this file. No rule in `apply` does, so it may change without a new release.
 
-use super::debt_with_total::keeps_nothing;
+use billing_account::{Account, Book, Line, Question, keeps_nothing};
+
 use crate::debt::{InvoiceNextStep, NextStepKind};
 use crate::entry::{Balance, EntryKind};
 use crate::journal::{Doubt, Fact, FactKind, Origin};
 use crate::ledger::Ledger;
-use crate::ledger::money::account::{Account, Question};
-use crate::ledger::money::book::{Book, Line};
 use crate::ledger::record::state::Invoice;
-use crate::own_sum::OwnSum;
 use crate::rule;
 
 /// Whether a row's remainder is enough to know its debt. It is not once money has gone back or was
@@ -124,27 +122,6 @@ impl Invoice {
     /// between two scans looks like one.
     pub(crate) fn guesses_excess(&self, account: &Account) -> bool {
         account.row.is_some() && !keeps_nothing(&account.book)
-    }
-}
-
-impl Account {
-    /// Whether transfers have paid a cancelled invoice. Only the merchant knows whether they go back.
-    /// A payment at the provider keeps its sum to refund, by which applications refund it.
-    pub(crate) fn is_cancelled_debt_paid(&self) -> bool {
-        let was_given_up = |own: OwnSum| -own.open <= own.given_up;
-        self.fits_cancelled_debt()
-            && self.sums.own.is_none_or(was_given_up)
-            && self
-                .payments_after_cancellation()
-                .all(Line::is_typed_transfer)
-    }
-
-    /// Returns the payments and transfers that still have money, and that no cancellation keeps.
-    fn payments_after_cancellation(&self) -> impl Iterator<Item = &Line> {
-        let cancellation = self.book.cancellation;
-        self.book.payments().filter(move |line| {
-            line.left() > 0 && !cancellation.is_some_and(|cancelled| cancelled.keeps(line))
-        })
     }
 }
 

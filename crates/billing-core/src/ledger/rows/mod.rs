@@ -12,8 +12,6 @@
 //! - `rises.rs` asks about a row that has risen, and `void_rows.rs` about a void row with money.
 
 pub(super) mod accepted_amount;
-pub(super) mod debt_with_total;
-pub(super) mod debt_without_total;
 mod missing_total;
 mod readings;
 mod remainders;

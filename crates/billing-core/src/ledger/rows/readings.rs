@@ -4,6 +4,8 @@
 //! The journal has the total that counts. The newest reading stands beside it. Where that reading
 //! would make more owed, it is a *rise*, and waits for an operator.
 
+use billing_account::{Account, keeps_nothing};
+
 use super::accepted_amount::highest_accepted;
 use crate::audit::AuditEvent;
 use crate::books::{Books, BooksView, PaymentLine, RowReading, RowTotal};
@@ -14,7 +16,6 @@ use crate::entry::Row;
 use crate::ids::{AmountMinor, FencingToken, SourceId};
 use crate::journal::{Fact, FactKind, Origin};
 use crate::ledger::attempt::invoices::check_same_bill;
-use crate::ledger::money::account::Account;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
@@ -349,8 +350,7 @@ impl Invoice {
     /// differed for an hour.
     pub(crate) fn asks_for_total(&self, account: &Account) -> bool {
         self.books().is_some_and(|books| {
-            let is_decided = account.book.total.is_some()
-                || super::debt_with_total::keeps_nothing(&account.book);
+            let is_decided = account.book.total.is_some() || keeps_nothing(&account.book);
             !is_decided || (books.has_lasted && self.books_differ(account))
         })
     }

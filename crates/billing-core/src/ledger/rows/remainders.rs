@@ -5,7 +5,8 @@
 //! journal, and `debt_without_total.rs` works out its meaning. A row is *closed* if it owes
 //! nothing.
 
-use super::debt_without_total::disputed_outside_payment;
+use billing_account::disputed_outside_payment;
+
 use crate::audit::AuditEvent;
 use crate::command::{RegisterSource, ReportRow, StateDebt, SubmitInvoice};
 use crate::debt::{Owner, RegisteredSource};

@@ -5,13 +5,14 @@
 //! under the same id. So the invoice keeps its sums, and nothing is charged or refunded, until the
 //! rise is accepted or the row is corrected. An unresolved attempt goes on to its end first.
 
+use billing_account::Account;
+
 use super::remainders::{check_bounds, counted_ids};
 use crate::audit::AuditEvent;
 use crate::command::ReportRise;
 use crate::entry::Row;
 use crate::ids::{AmountMinor, FencingToken};
 use crate::journal::{Fact, FactKind, Origin};
-use crate::ledger::money::account::Account;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;

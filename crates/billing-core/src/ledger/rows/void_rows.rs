@@ -5,11 +5,12 @@
 //! row that a worker is about to charge waits in REVIEW. One answer about the void row ends all
 //! these waits. Until then the void row keeps its status, and has no sum to refund.
 
+use billing_account::Account;
+
 use crate::audit::AuditEvent;
 use crate::command::ReportVoidRow;
 use crate::ids::{CustomerId, Detail, FencingToken, InvoiceId, Reference};
 use crate::journal::{Fact, FactKind, Origin};
-use crate::ledger::money::account::Account;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;

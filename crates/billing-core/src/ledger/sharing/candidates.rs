@@ -8,11 +8,12 @@
 //!
 //! In this file, `holder` is the invoice on which a payment is recorded, and not a lease holder.
 
+use billing_account::Account;
+
 use crate::command::RecordMoney;
 use crate::debt::{SharedPayment, Sharing};
 use crate::ids::{InvoiceId, Reference};
 use crate::ledger::Ledger;
-use crate::ledger::money::account::Account;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::query::listing::SearchKey;
 use crate::ledger::record::invoice_handle::InvoiceHandle;

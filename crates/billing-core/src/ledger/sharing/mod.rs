@@ -4,4 +4,4 @@
 //! - `splits.rs` moves a share, as an operator has decided.
 
 mod candidates;
-mod splits;
+pub(super) mod splits;

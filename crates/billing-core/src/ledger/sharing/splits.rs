@@ -4,6 +4,8 @@
 //! *share* as a transfer with the payment's id. The ledger keeps that transfer in line with the
 //! payment: it shrinks with a correction, and takes its part of a dispute.
 
+use billing_account::{Account, Line};
+
 use super::candidates::RecordedPayment;
 use crate::audit::AuditEvent;
 use crate::command::{RecordEntry, SplitPayment};
@@ -12,8 +14,6 @@ use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, FencingToken, InvoiceId, Reference};
 use crate::journal::{FactKind, Origin, Posting};
 use crate::ledger::Ledger;
-use crate::ledger::money::account::Account;
-use crate::ledger::money::book::Line;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
@@ -99,7 +99,7 @@ impl Ledger {
                 "that of an invoice that never had this payment",
             ));
         }
-        known.map_or(Ok(()), |share| share.check_keeps_outflows(amount))?;
+        known.map_or(Ok(()), |share| check_keeps_outflows(share, amount))?;
         let is_earlier = |kind: &FactKind| {
             matches!(kind, FactKind::Split { payment, to, amount: earlier }
                 if payment == id && *to == split.to && *earlier == amount)
@@ -446,16 +446,14 @@ impl WantedShare<'_> {
     }
 }
 
-impl Line {
-    /// Refuses to lower a share below the money that has left it. A refund of the share would stop
-    /// counting, and the payment's own invoice would advise it again.
-    pub(crate) fn check_keeps_outflows(&self, amount: u64) -> Result<(), Rejection> {
-        if amount < (self.refunded + self.moved).min(self.amount) {
-            let bound = "at least what was refunded or split off: undo that first";
-            return Err(invalid("amount_minor", bound));
-        }
-        Ok(())
+/// Refuses to lower a share below the money that has left it. A refund of the share would stop
+/// counting, and the payment's own invoice would advise it again.
+pub(crate) fn check_keeps_outflows(share: &Line, amount: u64) -> Result<(), Rejection> {
+    if amount < (share.refunded + share.moved).min(share.amount) {
+        let bound = "at least what was refunded or split off: undo that first";
+        return Err(invalid("amount_minor", bound));
     }
+    Ok(())
 }
 
 impl Invoice {

@@ -1,10 +1,10 @@
 //! What the refunds of an invoice can have been for, as `refunds.rs` and `goodwill.rs` return it.
 
-use super::book::{Line, Returned};
+use crate::book::{Line, Returned};
 
 /// How much each refund can have returned of an overpayment.
 #[derive(Clone, Default)]
-pub(crate) struct Purposes {
+pub struct Purposes {
     pub least: Returned,
     pub most: Returned,
     /// The highest possible amount below `most`, or else `most`. An operator is asked whether the
@@ -17,7 +17,7 @@ pub(crate) struct Purposes {
 impl Purposes {
     /// Adds a refund with the overpayments that there may have been before it. The first is that by
     /// the dates. An operator's explanation replaces them.
-    pub(super) fn add(&mut self, refund: &Line, possible: Vec<u64>) {
+    pub(crate) fn add(&mut self, refund: &Line, possible: Vec<u64>) {
         let mut possible = refund.explained.map_or(possible, |returned| vec![returned]);
         for amount in &mut possible {
             *amount = refund.amount.saturating_sub(refund.sure_gift).min(*amount);
@@ -36,7 +36,7 @@ impl Purposes {
     }
 
     /// Exchanges both bounds of the newest refund. It returns less if earlier ones have returned more.
-    pub(super) fn swap_newest_bounds(&mut self) {
+    pub(crate) fn swap_newest_bounds(&mut self) {
         if let Some((least, most)) = self.least.0.last_mut().zip(self.most.0.last_mut()) {
             std::mem::swap(least, most);
         }

@@ -12,21 +12,22 @@
 //! owed. Then the least is charged, and only money above the most is refunded. An own invoice has
 //! the simpler sums of `own_sum.rs`.
 
-use super::book::{Book, Cancellation, Line, Returned, standing_facts};
-use super::gap::shortfall;
-use super::own_sum;
-use super::sums::Sums;
-use crate::currency::Currency;
-use crate::entry::Balance;
-use crate::journal::Fact;
-use crate::ledger::rows::debt_with_total::kept_with_total;
-use crate::ledger::rows::debt_without_total::RowHistory;
+use billing_types::currency::Currency;
+use billing_types::entry::Balance;
+use billing_types::journal::Fact;
+
+use crate::book::{Book, Cancellation, Line, Returned, standing_facts};
+use crate::debt_with_total::kept_with_total;
+use crate::debt_without_total::RowHistory;
+use crate::gap::shortfall;
+use crate::own_sum;
+use crate::sums::Sums;
 
 /// The facts that count, with the history of the invoice's row if it has one.
 #[derive(Clone, Default)]
 pub(crate) struct Reading {
-    pub book: Book,
-    pub row: Option<RowHistory>,
+    pub(crate) book: Book,
+    pub(crate) row: Option<RowHistory>,
 }
 
 impl Reading {

@@ -4,28 +4,29 @@
 //! The same facts give the same sums in any order, or a question. While a question is open, the
 //! invoice is in REVIEW, and the balance shows only what every answer would give.
 
-use super::balance::Reading;
-use super::book::{Book, Line, Returned, standing_facts};
-use super::gap::least_unpaid_since;
-use super::own_sum::was_given_up_in_vain;
-use super::purposes::Purposes;
-use super::sums::Sums;
-use super::{goodwill, refunds};
-use crate::currency::Currency;
-use crate::entry::{Balance, EntryKind, Row, VoidReason};
-use crate::ids::{AmountMinor, InvoiceId, Reference};
-use crate::journal::{Doubt, Fact, FactKind};
-use crate::journal_view::RuleChange;
-use crate::ledger::rows::debt_with_total::{Excess, has_money_changed_since};
-use crate::ledger::rows::debt_without_total::RowHistory;
-use crate::lost_change::LostChange;
-use crate::reply::InvoiceStatus;
-use crate::reply::ReviewReason;
-use crate::rule;
+use billing_types::currency::Currency;
+use billing_types::entry::{Balance, EntryKind, Row, VoidReason};
+use billing_types::ids::{AmountMinor, InvoiceId, Reference};
+use billing_types::journal::{Doubt, Fact, FactKind};
+use billing_types::journal_view::RuleChange;
+use billing_types::lost_change::LostChange;
+use billing_types::reply::InvoiceStatus;
+use billing_types::reply::ReviewReason;
+use billing_types::rule;
+
+use crate::balance::Reading;
+use crate::book::{Book, Line, Returned, standing_facts};
+use crate::debt_with_total::{Excess, has_money_changed_since};
+use crate::debt_without_total::RowHistory;
+use crate::gap::least_unpaid_since;
+use crate::own_sum::was_given_up_in_vain;
+use crate::purposes::Purposes;
+use crate::sums::Sums;
+use crate::{goodwill, refunds};
 
 /// What an operator must say about an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Question {
+pub enum Question {
     /// Whether it belongs to this debt, although it came unannounced before the invoice.
     NotSubmitted,
     /// Whether it belongs to this debt, although it expected another owner, customer or currency.
@@ -59,7 +60,7 @@ pub(crate) enum Question {
 
 /// Everything that follows from an invoice's journal.
 #[derive(Clone)]
-pub(crate) struct Account {
+pub struct Account {
     pub book: Book,
     pub row: Option<RowHistory>,
     /// The sums if no question were open.

@@ -10,19 +10,20 @@
 //! Goodwill is given up and is no longer held, so it cancels out of `open`. This file leaves it out
 //! of both sides: *covered* is what the merchant holds, plus the goodwill.
 
-use super::book::{Book, Line, Returned};
-use super::gap::shortfall;
-use super::sums::Sums;
-use crate::entry::{Balance, EntryKind, VoidReason};
-use crate::ids::WallTime;
-use crate::own_sum::OwnSum;
-use crate::reply::InvoiceStatus;
+use billing_types::entry::{Balance, EntryKind, VoidReason};
+use billing_types::ids::WallTime;
+use billing_types::own_sum::OwnSum;
+use billing_types::reply::InvoiceStatus;
+
+use crate::book::{Book, Line, Returned};
+use crate::gap::shortfall;
+use crate::sums::Sums;
 
 /// A position after all facts.
 const NOW: usize = usize::MAX;
 
 /// Returns the sums of a book whose debt is stated.
-pub(super) fn sums(book: &Book, returned: &Returned) -> Sums {
+pub(crate) fn sums(book: &Book, returned: &Returned) -> Sums {
     let whole = whole_at(book, NOW);
     let covered = covered_at(book, returned, NOW);
     let owed = owed_with(book, NOW, covered);
@@ -92,7 +93,7 @@ fn at_least_zero(amount: i64) -> u64 {
 
 /// Returns the total less the credit notes, after the fact at `position`. Before the first statement,
 /// its total counts.
-pub(super) fn whole_at(book: &Book, position: usize) -> i64 {
+pub(crate) fn whole_at(book: &Book, position: usize) -> i64 {
     let mut statements = book.statements.iter();
     let newest = statements.rfind(|statement| statement.position <= position);
     let total = newest.or(book.statements.first());
@@ -114,7 +115,7 @@ enum Change {
 }
 
 /// Returns what the customer owes after the fact at `position`, without goodwill.
-pub(super) fn owed_at(book: &Book, position: usize) -> i64 {
+pub(crate) fn owed_at(book: &Book, position: usize) -> i64 {
     let waivers = book.waivers.iter().filter(|line| {
         line.position <= position && line.ended_at.is_none_or(|ended_at| ended_at > position)
     });
@@ -192,7 +193,7 @@ fn covered_at(book: &Book, returned: &Returned, position: usize) -> i64 {
 
 /// Returns how much this return takes from the invoice: no more than the earlier returns and the
 /// shares have left of its payment.
-pub(crate) fn lost_here(book: &Book, returned: &Line) -> u64 {
+pub fn lost_here(book: &Book, returned: &Line) -> u64 {
     let Some(payment) = returned.kind().payment().and_then(|id| book.line(id)) else {
         return 0;
     };
@@ -276,7 +277,7 @@ fn is_stated_under_payment(book: &Book, position: usize) -> bool {
 }
 
 /// Returns the positions at which the sum can change, in order.
-pub(super) fn changes(book: &Book) -> Vec<usize> {
+pub(crate) fn changes(book: &Book) -> Vec<usize> {
     let statements = book.statements.iter().map(|statement| statement.position);
     let waivers = book.waivers.iter();
     let mut positions: Vec<usize> = statements
@@ -294,7 +295,7 @@ pub(super) fn changes(book: &Book) -> Vec<usize> {
 /// the cancellation or the waiver and was reported after it, or its return was reversed since, or the
 /// cancellation follows a reopening and may be a late repeat. Only a person knows whether the merchant
 /// keeps that money.
-pub(super) fn was_given_up_in_vain(book: &Book, payment: &Line) -> bool {
+pub(crate) fn was_given_up_in_vain(book: &Book, payment: &Line) -> bool {
     let waivers = book.standing_waivers();
     let kept_at = waivers
         .clone()
@@ -329,7 +330,7 @@ pub(super) fn was_given_up_in_vain(book: &Book, payment: &Line) -> bool {
 
 impl Book {
     /// Returns what the waivers give up. The sum's line is lower if that much cannot be refunded.
-    pub(crate) fn waived(&self) -> i64 {
+    pub fn waived(&self) -> i64 {
         whole_at(self, NOW) - owed_at(self, NOW)
     }
 }

@@ -12,12 +12,13 @@
 
 use std::collections::BTreeMap;
 
-use super::book::{Book, Line, standing_facts};
-use crate::currency::Currency;
-use crate::entry::EntryKind;
-use crate::ids::{Reference, WallTime};
-use crate::journal::{Doubt, EntryDate, Fact, FactKind, OpenDispute, Origin};
-use crate::journal_view::Movement;
+use billing_types::currency::Currency;
+use billing_types::entry::EntryKind;
+use billing_types::ids::{Reference, WallTime};
+use billing_types::journal::{Doubt, EntryDate, Fact, FactKind, OpenDispute, Origin};
+use billing_types::journal_view::Movement;
+
+use crate::book::{Book, Line, standing_facts};
 
 /// A person's change counts as a slip for this long.
 const SLIP_MS: u64 = 24 * 60 * 60 * 1_000;
@@ -25,7 +26,7 @@ const SLIP_MS: u64 = 24 * 60 * 60 * 1_000;
 /// Returns the movements in the order in which the ledger heard of them. Together they are the
 /// money that the merchant holds. A split moves no money, so a share is listed with its payment.
 /// The rule about slips holds from the position `slips_from` on.
-pub(crate) fn movements(
+pub fn movements(
     journal: &[Fact],
     currency: Option<Currency>,
     slips_from: Option<u32>,
@@ -65,7 +66,7 @@ pub(crate) fn movements(
 }
 
 /// Whether a person takes something back with this fact, or gives it another value.
-pub(crate) fn is_correction(fact: &Fact) -> bool {
+pub fn is_correction(fact: &Fact) -> bool {
     fact.origin == Origin::Operator
         && matches!(
             fact.kind,
@@ -120,7 +121,7 @@ fn standing_movements<'a>(
 
 /// A rise or fall of a row's other money.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct OtherMoneyChange {
+pub struct OtherMoneyChange {
     pub at: WallTime,
     /// In minor units. Positive: the merchant has more.
     pub amount: i64,
@@ -131,10 +132,7 @@ pub(crate) struct OtherMoneyChange {
 /// Other money that becomes an entry is taken back at the time of the last rise. For example, the row
 /// has 30 as `pi_1` on 30 November, and the webhook comes on 1 December. November then has the
 /// movement of 30, and no other money.
-pub(crate) fn other_money_changes(
-    journal: &[Fact],
-    currency: Option<Currency>,
-) -> Vec<OtherMoneyChange> {
+pub fn other_money_changes(journal: &[Fact], currency: Option<Currency>) -> Vec<OtherMoneyChange> {
     let has_other = |fact: &Fact| matches!(&fact.kind, FactKind::Total(total) if total.other > 0);
     let Some(first) = journal.iter().position(has_other) else {
         return Vec::new();

@@ -1,12 +1,13 @@
 //! What a row's total changes in the sums of its invoice: which money a void row keeps, and how much
 //! of an excess is sure. Changes nothing. See docs/stripe/internals/totals.md.
 
-use crate::books::RowTotal;
-use crate::entry::{Balance, EntryKind};
-use crate::ids::WallTime;
-use crate::journal::{Fact, FactKind};
-use crate::ledger::money::book::{Book, Line, TotalLine};
-use crate::rule;
+use billing_types::books::RowTotal;
+use billing_types::entry::{Balance, EntryKind};
+use billing_types::ids::WallTime;
+use billing_types::journal::{Fact, FactKind};
+use billing_types::rule;
+
+use crate::book::{Book, Line, TotalLine};
 
 /// Returns the money that stays owed of a debt that is given up, or None if the whole debt stands.
 /// `kept`: the entries that an operator's cancellation keeps.
@@ -26,7 +27,7 @@ pub(crate) fn kept_with_total(book: &Book, total: &RowTotal, kept: Option<u64>) 
 }
 
 /// Whether an operator has said that none of a void row's payments was owed.
-pub(crate) fn keeps_nothing(book: &Book) -> bool {
+pub fn keeps_nothing(book: &Book) -> bool {
     book.cancellation
         .is_some_and(|cancelled| cancelled.keeps_nothing)
 }
@@ -34,9 +35,9 @@ pub(crate) fn keeps_nothing(book: &Book) -> bool {
 /// The money above the amount owed.
 pub(crate) struct Excess {
     /// The part that may be named as a sum to refund.
-    pub sure: u64,
+    pub(crate) sure: u64,
     /// A person or a new reading must tell whether the rest really came.
-    pub is_unsure: bool,
+    pub(crate) is_unsure: bool,
 }
 
 impl Excess {
@@ -45,7 +46,7 @@ impl Excess {
     ///
     /// For example, we charged 80, and the row has 80 of other money. That is a second payment, or
     /// ours under another text. So no refund is named.
-    pub fn new(book: &Book, balance: &Balance, is_total_current: bool) -> Self {
+    pub(crate) fn new(book: &Book, balance: &Balance, is_total_current: bool) -> Self {
         let excess = balance.to_refund;
         let Some(total) = book
             .total

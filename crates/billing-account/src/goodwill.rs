@@ -6,16 +6,17 @@
 
 use std::collections::BTreeSet;
 
-use super::balance::Reading;
-use super::book::{Book, Line, Returned, standing_facts};
-use super::own_sum::{changes, lost_here, owed_at, whole_at};
-use super::purposes::Purposes;
-use crate::entry::{EntryKind, VoidReason};
-use crate::ids::WallTime;
-use crate::journal::{Fact, FactKind, Origin};
-use crate::limits::DAY_MS;
-use crate::reply::InvoiceStatus;
-use crate::time_range::TimeRange;
+use billing_types::entry::{EntryKind, VoidReason};
+use billing_types::ids::WallTime;
+use billing_types::journal::{Fact, FactKind, Origin};
+use billing_types::limits::DAY_MS;
+use billing_types::reply::InvoiceStatus;
+use billing_types::time_range::TimeRange;
+
+use crate::balance::Reading;
+use crate::book::{Book, Line, Returned, standing_facts};
+use crate::own_sum::{changes, lost_here, owed_at, whole_at};
+use crate::purposes::Purposes;
 
 /// Each unclear event can double the possible sums. Above this number, only the extremes are kept.
 const POSSIBLE_SUMS_MAX: usize = 64;
@@ -34,7 +35,7 @@ enum Order {
 /// A single refund can have returned more in the first account. For example, 20 too many came before
 /// or after one refund of 20, and surely before a second one. The first account has 0 and 20, and the
 /// other one 20 and 0. Both add up alike, so the ledger does not ask.
-pub(super) fn purposes(journal: &[Fact], book: &Book) -> Purposes {
+pub(crate) fn purposes(journal: &[Fact], book: &Book) -> Purposes {
     let mut refunds: Vec<&Line> = book.refunds().collect();
     refunds.sort_by_key(|refund| (refund.at(), refund.position));
     let mut purposes = Purposes::default();

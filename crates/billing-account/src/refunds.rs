@@ -8,11 +8,12 @@
 //! For example, a transfer of 80 overpays an invoice, the merchant refunds 80, and the transfer is
 //! then struck. By the dates the refund was a gift, but the ledger had shown an overpayment.
 
-use super::balance::Reading;
-use super::book::{Book, Line, Returned};
-use super::purposes::Purposes;
-use crate::ids::WallTime;
-use crate::journal::{Fact, FactKind};
+use billing_types::ids::WallTime;
+use billing_types::journal::{Fact, FactKind};
+
+use crate::balance::Reading;
+use crate::book::{Book, Line, Returned};
+use crate::purposes::Purposes;
 
 /// A way to tell which facts came before a refund.
 #[derive(Clone, Copy)]
@@ -35,7 +36,7 @@ enum Vantage {
 /// Each undated loss doubles the vantages. So the third and all later ones share one bit.
 const UNDATED_LOSSES_MAX: usize = 3;
 
-pub(super) fn purposes(journal: &[Fact], book: &Book) -> Purposes {
+pub(crate) fn purposes(journal: &[Fact], book: &Book) -> Purposes {
     let mut refunds: Vec<&Line> = book.refunds().collect();
     refunds.sort_by(|one, other| order_by_date(one).cmp(&order_by_date(other)));
     let mut purposes = Purposes::default();

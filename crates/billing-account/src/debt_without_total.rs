@@ -6,19 +6,20 @@
 //! is *closed* if it owes nothing. The order of arrival matters here, because a report can only
 //! include what happened before it.
 
-use crate::entry::Row;
-use crate::ids::{AmountMinor, Reference, WallTime};
-use crate::journal::{Doubt, Fact, FactKind, Origin};
-use crate::ledger::money::book::{Book, Line, Numbered, Returned};
-use crate::reply::InvoiceStatus;
-use crate::row_question::Rise;
-use crate::rule;
+use billing_types::entry::Row;
+use billing_types::ids::{AmountMinor, Reference, WallTime};
+use billing_types::journal::{Doubt, Fact, FactKind, Origin};
+use billing_types::reply::InvoiceStatus;
+use billing_types::row_question::Rise;
+use billing_types::rule;
+
+use crate::book::{Book, Line, Numbered, Returned};
 
 /// What the reports of a row have shown so far.
 #[derive(Clone)]
-pub(crate) struct RowHistory {
+pub struct RowHistory {
     /// The newest report, with the effect of later requeues.
-    pub row: Row,
+    pub(crate) row: Row,
     /// The position of the fact that has given `row` its amount and its lists.
     pub reported_at: usize,
     /// Only accepted rises have changed the amount, so it has no payment subtracted.
@@ -28,7 +29,7 @@ pub(crate) struct RowHistory {
     /// The payments that the row may count without listing them.
     unlisted: Vec<Reference>,
     /// The payments that a report has listed.
-    pub ever_listed: Vec<Reference>,
+    pub(crate) ever_listed: Vec<Reference>,
     /// The payments that count again after the table has taken them out. It may still list them.
     taken_out: Vec<Reference>,
     booked_losses: Vec<Reference>,
@@ -41,15 +42,15 @@ pub(crate) struct RowHistory {
 
 /// The debt of a row.
 #[derive(Clone)]
-pub(crate) struct RowDebt {
+pub struct RowDebt {
     /// The open amount and the payments that it counts.
-    pub whole: u64,
+    pub(crate) whole: u64,
     pub least: u64,
     pub most: u64,
     /// The row owes nothing, and knows of every loss of its payments.
-    pub is_closed: bool,
+    pub(crate) is_closed: bool,
     /// The payments and disputes of which an operator must say whether the row counts them.
-    pub unclear: Vec<Reference>,
+    pub(crate) unclear: Vec<Reference>,
 }
 
 impl RowHistory {
@@ -319,7 +320,7 @@ impl RowHistory {
     }
 
     /// Whether the newest report lists this payment or dispute.
-    pub fn lists(&self, id: &Reference) -> bool {
+    pub(crate) fn lists(&self, id: &Reference) -> bool {
         let row = &self.row;
         row.closed_by.as_ref().unwrap_or(&row.counted).contains(id)
     }
@@ -525,7 +526,7 @@ impl RowHistory {
 }
 
 /// Returns the payment that this entry disputes, if billingd has not made that payment.
-pub(super) fn disputed_outside_payment<'a>(book: &Book, line: &'a Line) -> Option<&'a Reference> {
+pub fn disputed_outside_payment<'a>(book: &Book, line: &'a Line) -> Option<&'a Reference> {
     let payment = line.kind().payment().filter(|_| line.is_dispute())?;
     book.line(payment)?.is_from_outside().then_some(payment)
 }

@@ -1,24 +1,23 @@
 //! The first step from a journal to a balance: which facts count. Applies the corrections, strikes
 //! and undos, and adds up each payment's refunds, disputes and shares. Says nothing about the debt.
 
-use crate::books::RowTotal;
-use crate::currency::Currency;
-use crate::entry::{EntryKind, PayingCustomer, VoidReason};
-use crate::ids::{AmountMinor, InvoiceId, Reference, WallTime};
-use crate::journal::{Doubt, EntryDate, Fact, FactKind, OpenDispute, Origin, Posting, Waiver};
-use crate::lost_change::{LostChange, LostChangeKind};
-use crate::reply::InvoiceStatus;
-use crate::row_question::VoidRowAnswer;
-use crate::rule;
+use billing_types::books::RowTotal;
+use billing_types::currency::Currency;
+use billing_types::entry::{EntryKind, PayingCustomer, VoidReason};
+use billing_types::ids::{AmountMinor, InvoiceId, Reference, WallTime};
+use billing_types::journal::{
+    Doubt, EntryDate, Fact, FactKind, OpenDispute, Origin, Posting, Waiver,
+};
+use billing_types::lost_change::{LostChange, LostChangeKind};
+use billing_types::reply::InvoiceStatus;
+use billing_types::row_question::VoidRowAnswer;
+use billing_types::rule;
 
 /// A fact with its position in the journal.
 pub(crate) type Numbered<'a> = (usize, &'a Fact);
 
 /// Returns the facts that `is_known` selects, except any fact that a selected undo takes back.
-pub(crate) fn standing_facts(
-    journal: &[Fact],
-    is_known: impl Fn(usize) -> bool,
-) -> Vec<Numbered<'_>> {
+pub fn standing_facts(journal: &[Fact], is_known: impl Fn(usize) -> bool) -> Vec<Numbered<'_>> {
     let known = || {
         (0..)
             .zip(journal)
@@ -37,7 +36,7 @@ pub(crate) fn standing_facts(
 
 /// An entry as the later facts have left it.
 #[derive(Clone)]
-pub(crate) struct Line {
+pub struct Line {
     pub posting: Posting,
     /// Of the fact that has recorded it.
     pub position: usize,
@@ -45,7 +44,7 @@ pub(crate) struct Line {
     /// Of the newest fact that has recorded, corrected or voided it.
     pub changed_at: usize,
     /// The same, without the corrections of its date alone.
-    pub sum_changed_at: usize,
+    pub(crate) sum_changed_at: usize,
     /// Of the fact that has recorded it, or has let it count again.
     pub counts_since: usize,
     /// 0: it has no amount, and the debt is not stated yet.
@@ -61,13 +60,13 @@ pub(crate) struct Line {
     /// The provider has reported it.
     pub is_verified: bool,
     /// A cancellation keeps this payment, although it was reported later.
-    pub is_kept: bool,
+    pub(crate) is_kept: bool,
     /// For a refund: the part that has returned an overpayment, by an operator's word.
     pub explained: Option<u64>,
     /// For a refund: the least that was a gift, by an operator's word.
-    pub sure_gift: u64,
+    pub(crate) sure_gift: u64,
     /// For a refund: see [`FactKind::RefundAssumed`].
-    pub assumed: Option<u64>,
+    pub(crate) assumed: Option<u64>,
     /// For a payment: what refunds, lost disputes and splits have taken from it.
     pub refunded: u64,
     pub lost: u64,
@@ -80,7 +79,7 @@ pub(crate) struct Line {
 
 /// The customer who has made a payment.
 #[derive(Clone)]
-pub(crate) struct PaidBy {
+pub struct PaidBy {
     pub customer: PayingCustomer,
     /// Of the fact that has named the customer.
     position: usize,
@@ -90,7 +89,7 @@ pub(crate) struct PaidBy {
 
 /// Why an entry does not count.
 #[derive(Clone, Copy)]
-pub(crate) struct Void {
+pub struct Void {
     pub reason: VoidReason,
     pub position: usize,
 }
@@ -132,7 +131,7 @@ impl Line {
     }
 
     /// A payment less its lost disputes and the shares of other invoices.
-    pub fn worth(&self) -> u64 {
+    pub(crate) fn worth(&self) -> u64 {
         self.amount.saturating_sub(self.lost + self.moved)
     }
 
@@ -148,36 +147,36 @@ impl Line {
 
 /// The part of a payment that an operator has given to another invoice. It may be 0.
 #[derive(Clone)]
-pub(crate) struct Share {
-    pub payment: Reference,
-    pub to: InvoiceId,
+pub struct Share {
+    pub(crate) payment: Reference,
+    pub(crate) to: InvoiceId,
     pub amount: u64,
     pub position: usize,
     /// The position of the split that later ones have only corrected. None: the amount is 0.
-    pub given_at: Option<usize>,
+    pub(crate) given_at: Option<usize>,
 }
 
 /// A cancellation that no later fact has lifted.
 #[derive(Clone, Copy)]
-pub(crate) struct Cancellation {
+pub struct Cancellation {
     pub position: usize,
     pub at: Option<WallTime>,
     /// The invoice's row was closed, and no operator has cancelled it.
     pub by_row: bool,
     /// The row is void, and an operator has decided that its payments were not owed either.
-    pub keeps_nothing: bool,
+    pub(crate) keeps_nothing: bool,
 }
 
 impl Cancellation {
     /// Whether the entry is dated before this cancellation, and was reported after it.
-    pub fn has_missed(&self, line: &Line) -> bool {
+    pub(crate) fn has_missed(&self, line: &Line) -> bool {
         line.counts_since > self.position && self.is_later_than(line) && !self.by_row
     }
 
     /// Whether the merchant keeps this payment: the ledger knew it at the cancellation, or an
     /// operator has kept it since. A cancellation never keeps a late payment with a later date,
     /// because the operator has then answered about a later cancellation.
-    pub fn keeps(&self, payment: &Line) -> bool {
+    pub(crate) fn keeps(&self, payment: &Line) -> bool {
         payment.counts_since < self.position || (payment.is_kept && self.is_later_than(payment))
     }
 
@@ -189,39 +188,39 @@ impl Cancellation {
 /// One version of the invoice's total.
 #[derive(Clone, Copy)]
 pub(crate) struct Statement {
-    pub position: usize,
-    pub amount: u64,
-    pub status: InvoiceStatus,
+    pub(crate) position: usize,
+    pub(crate) amount: u64,
+    pub(crate) status: InvoiceStatus,
     /// A higher version of an own invoice has brought it.
-    pub is_version: bool,
+    pub(crate) is_version: bool,
 }
 
 /// A waiver that is not undone.
 #[derive(Clone)]
-pub(crate) struct WaiverLine {
+pub struct WaiverLine {
     pub waiver: Waiver,
     pub position: usize,
-    pub at: Option<WallTime>,
+    pub(crate) at: Option<WallTime>,
     /// The position of the fact that has lifted its cancellation.
-    pub ended_at: Option<usize>,
+    pub(crate) ended_at: Option<usize>,
 }
 
 /// The newest total of a row.
 #[derive(Clone)]
-pub(crate) struct TotalLine {
+pub struct TotalLine {
     /// Its other money is without the listed payments that the ledger has recorded since.
     pub stated: RowTotal,
     pub position: usize,
-    pub recorded_at: Option<WallTime>,
+    pub(crate) recorded_at: Option<WallTime>,
 }
 
 /// The facts of a journal that count.
 #[derive(Clone, Default)]
-pub(crate) struct Book {
+pub struct Book {
     /// None: the debt is not stated yet.
     pub currency: Option<Currency>,
     /// The oldest first.
-    pub statements: Vec<Statement>,
+    pub(crate) statements: Vec<Statement>,
     /// All entries in their order of arrival, also the void ones.
     pub lines: Vec<Line>,
     /// The ids that were struck or reversed without an entry.
@@ -233,15 +232,15 @@ pub(crate) struct Book {
     pub accepted: Option<u64>,
     pub void_row_answer: Option<VoidRowAnswer>,
     /// The newest sign of a lost change, unless the amount due was confirmed since.
-    pub lost_change: Option<LostChange>,
+    pub(crate) lost_change: Option<LostChange>,
     /// The position of an operator's newest word that a shortfall is owed.
-    pub shortfall_owed_at: Option<usize>,
+    pub(crate) shortfall_owed_at: Option<usize>,
     /// It replaces the statements and the reports of the row.
     pub total: Option<TotalLine>,
     /// `own_sum.rs` has the invoice's sums, and no cancellation or accepted sum overrides them.
     pub has_one_sum: bool,
     /// The oldest first.
-    pub waivers: Vec<WaiverLine>,
+    pub(crate) waivers: Vec<WaiverLine>,
     /// The positions at which a person has made a paid or cancelled invoice due again.
     pub reopened_at: Vec<usize>,
 }
@@ -743,7 +742,7 @@ impl Book {
     }
 
     /// Lets the cancellation keep the payments that it has missed, as if the ledger had known them.
-    pub(super) fn keep_late_payments(&mut self) {
+    pub(crate) fn keep_late_payments(&mut self) {
         if let Some(cancellation) = self.cancellation {
             for line in &mut self.lines {
                 line.is_kept |= line.is_from_outside() && cancellation.has_missed(line);
@@ -752,7 +751,7 @@ impl Book {
     }
 
     /// Whether the ledger has copied this dispute to a share from the invoice of its payment.
-    pub(super) fn is_copied_dispute(&self, line: &Line) -> bool {
+    pub fn is_copied_dispute(&self, line: &Line) -> bool {
         let payment = line.kind().payment().and_then(|id| self.line(id));
         line.is_dispute()
             && payment.is_some_and(|payment| payment.posting.share_of.is_some())
@@ -816,7 +815,7 @@ impl Book {
         self.counted().filter(|line| line.kind().is_money_in())
     }
 
-    pub fn credit_notes(&self) -> impl Iterator<Item = &Line> {
+    pub(crate) fn credit_notes(&self) -> impl Iterator<Item = &Line> {
         self.counted()
             .filter(|line| *line.kind() == EntryKind::CreditNote)
     }
@@ -841,7 +840,7 @@ impl Book {
 
 /// For each refund, the part that has returned an overpayment. The rest was a gift.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(crate) struct Returned(pub Vec<(Reference, u64)>);
+pub struct Returned(pub Vec<(Reference, u64)>);
 
 impl Returned {
     /// The part of this refund that has returned an overpayment.
@@ -859,7 +858,7 @@ impl Returned {
     }
 
     /// How much of this payment went back because it was too much.
-    pub fn of_payment(&self, book: &Book, payment: &Line) -> u64 {
+    pub(crate) fn of_payment(&self, book: &Book, payment: &Line) -> u64 {
         book.returns_of(payment.id())
             .filter(|line| line.is_refund())
             .map(|refund| self.by(refund))

@@ -1,11 +1,12 @@
 //! Works out the gap: the part of a debt whose transfer or credit note a restore may have lost.
 //! Changes nothing.
 
-use super::book::{Book, Line, Returned};
-use crate::entry::EntryKind;
-use crate::journal::Doubt;
-use crate::reply::InvoiceStatus;
-use crate::rule;
+use billing_types::entry::EntryKind;
+use billing_types::journal::Doubt;
+use billing_types::reply::InvoiceStatus;
+use billing_types::rule;
+
+use crate::book::{Book, Line, Returned};
 
 /// The gap: what stays unpaid after a payment of ours that came before the debt was stated, or
 /// before a PAID invoice was corrected. Both happen only after a restore.
@@ -13,7 +14,7 @@ use crate::rule;
 /// Each payment of ours took all that was due. If we charged 6 and the debt is 10, the restore has
 /// lost a transfer or credit note of 4. Those 4 are not charged, unless an operator says that the
 /// debt has risen since.
-pub(super) fn shortfall(book: &Book, returned: &Returned, whole: u64) -> u64 {
+pub(crate) fn shortfall(book: &Book, returned: &Returned, whole: u64) -> u64 {
     let statements = &book.statements;
     let nth = statements
         .iter()
@@ -46,7 +47,7 @@ pub(super) fn shortfall(book: &Book, returned: &Returned, whole: u64) -> u64 {
 
 /// The least that was unpaid of `whole` at any date from this payment on. So later money lowers it,
 /// and a later dispute does not raise it again.
-pub(super) fn least_unpaid_since(
+pub(crate) fn least_unpaid_since(
     book: &Book,
     returned: &Returned,
     payment: &Line,

@@ -1,28 +1,29 @@
 //! The sums of an invoice, as `balance.rs` and `own_sum.rs` return them.
 
-use crate::entry::Balance;
-use crate::ledger::rows::debt_without_total::RowDebt;
-use crate::own_sum::OwnSum;
+use billing_types::entry::Balance;
+use billing_types::own_sum::OwnSum;
+
+use crate::debt_without_total::RowDebt;
 
 /// A [`Balance`] with the sums that only the rules need.
 #[derive(Clone, Default)]
-pub(crate) struct Sums {
+pub struct Sums {
     pub balance: Balance,
     /// What would be owed without a cancellation or an operator's decision.
     pub whole: u64,
     /// `Balance::paid` without the overpayments that were refunded.
     pub covered: u64,
     /// The gap, also if a cancellation has given it up.
-    pub shortfall: u64,
+    pub(crate) shortfall: u64,
     pub row: Option<RowDebt>,
     pub own: Option<OwnSum>,
     /// Set with `own`: the invoice was paid, and is not only cancelled or credited.
-    pub is_own_paid: bool,
+    pub(crate) is_own_paid: bool,
 }
 
 impl Sums {
     /// The sums on which the application or an operator acts.
-    pub fn outcome(&self) -> (u64, u64, u64) {
+    pub(crate) fn outcome(&self) -> (u64, u64, u64) {
         (self.balance.due, self.balance.to_refund, self.uncollected())
     }
 

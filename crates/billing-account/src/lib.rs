@@ -1,0 +1,24 @@
+//! Computes the sums and the open questions of one invoice from its journal.
+//!
+#![doc = include_str!("../README.md")]
+
+mod account;
+mod balance;
+mod book;
+mod debt_with_total;
+mod debt_without_total;
+mod gap;
+mod goodwill;
+mod movements;
+mod own_sum;
+mod purposes;
+mod refunds;
+mod sums;
+mod views;
+
+pub use account::{Account, Question};
+pub use book::{Book, Line, Returned, standing_facts};
+pub use debt_with_total::keeps_nothing;
+pub use debt_without_total::disputed_outside_payment;
+pub use movements::{OtherMoneyChange, is_correction, movements, other_money_changes};
+pub use own_sum::lost_here;
