@@ -63,6 +63,7 @@ use crate::reply::{Alarm, Applied, ArchivedAudit, ArchivedInvoice, Reply};
 use crate::rule;
 use legacy::Addition;
 use own_charge::events::CommandEvents;
+use own_charge::request::Begin;
 use record::archive::Archive;
 use record::audit_log::AuditLog;
 use record::index::Index;
@@ -415,27 +416,48 @@ impl Ledger {
             Command::ClaimInvoices(claim) => self.claim(claim, None, false),
             Command::ClaimWork(work) => self.claim(&work.claim, Some(work), false),
             Command::ClaimRows(work) => self.claim(&work.claim, Some(work), true),
-            Command::RecordEntry(record) => self.record_entry(record),
-            Command::ReportRow(report) => self.report_row(report),
+            Command::RecordEntry(record) => {
+                self.on_invoice_or_new(&record.invoice, &**record, Self::record_entry)
+            }
+            Command::ReportRow(report) => {
+                self.on_invoice_or_new(&report.submit.invoice, &**report, Self::report_row)
+            }
             Command::ReportRise(rise) => {
                 self.on_invoice(&rise.report.submit.invoice, &**rise, Self::report_rise)
             }
-            Command::ReportReading(report) => self.report_reading(report, &[]),
-            Command::ReportReadingWithLines(with) => self.report_reading(&with.report, &with.lines),
+            Command::ReportReading(report) => self
+                .with_invoice_or_new(&report.submit.invoice, |ledger, invoice| {
+                    ledger.report_reading(invoice, report, &[])
+                }),
+            Command::ReportReadingWithLines(with) => self
+                .with_invoice_or_new(&with.report.submit.invoice, |ledger, invoice| {
+                    ledger.report_reading(invoice, &with.report, &with.lines)
+                }),
             Command::ReportVoidRow(report) => self.report_void_row(report),
             Command::RecordMoney(money) => self.record_money(money),
             Command::RecordCustomerPayment(report) => self.record_customer_payment(report),
             Command::SplitPayment(split) => self.split_payment(split, false),
             Command::RegisterSource(register) => self.register_source(register, false),
             Command::RegisterSourceWithPayments(register) => self.register_source(register, true),
-            Command::StateDebt(debt) => self.state_debt(debt),
-            Command::StateOpenAmount(debt) => self.state_open_amount(debt),
-            Command::ReportMissingMethod(submit) => self.report_missing_method(submit),
-            Command::SubmitInvoice(submit) => self.submit(submit),
-            Command::SubmitOrCorrect(submit) => {
-                self.state_debt(&StateDebt::new(submit.clone(), Owner::Operator))
+            Command::StateDebt(debt) => {
+                self.on_invoice_or_new(&debt.submit.invoice, &**debt, Self::state_debt)
             }
-            Command::CancelDebt(debt) => self.cancel_debt(debt),
+            Command::StateOpenAmount(debt) => {
+                self.on_invoice_or_new(&debt.submit.invoice, &**debt, Self::state_open_amount)
+            }
+            Command::ReportMissingMethod(submit) => {
+                self.on_invoice_or_new(&submit.invoice, &**submit, Self::report_missing_method)
+            }
+            Command::SubmitInvoice(submit) => {
+                self.on_invoice_or_new(&submit.invoice, submit, Self::submit)
+            }
+            Command::SubmitOrCorrect(submit) => {
+                let debt = StateDebt::new(submit.clone(), Owner::Operator);
+                self.on_invoice_or_new(&submit.invoice, &debt, Self::state_debt)
+            }
+            Command::CancelDebt(debt) => {
+                self.on_invoice_or_new(&debt.cancel.invoice, debt, Self::cancel_debt)
+            }
             Command::HoldInvoice(hold) => self.on_record(&hold.postpone.invoice, hold, Self::hold),
             Command::PostponeInvoice(postpone) => {
                 self.on_invoice(&postpone.invoice, postpone, Self::postpone)
@@ -467,7 +489,8 @@ impl Ledger {
             Command::ReportLostChange(report) => {
                 self.on_invoice_or_new(&report.invoice, &**report, Self::report_lost_change)
             }
-            Command::ReportUnpaid(report) => self.report_unpaid(report),
+            // `run_and_note` stores the cause.
+            Command::ReportUnpaid(report) => self.run_rule(&report.step.command()),
             Command::RetryWithNewMethod(retry) => {
                 self.on_invoice(&retry.invoice, retry, Self::retry_with_new_method)
             }
@@ -483,32 +506,73 @@ impl Ledger {
             Command::RequeueInvoice(requeue) => {
                 self.on_invoice(&requeue.invoice, requeue, Self::requeue)
             }
-            Command::BeginCharge(begin) => self.begin(begin, None),
-            Command::BeginPayment(payment) => self.begin(&payment.begin, Some(payment.amount)),
+            Command::BeginCharge(begin) => {
+                self.on_record(&begin.invoice, begin, |ledger, invoice, begin| {
+                    ledger.begin_attempt(invoice, begin, None)
+                })
+            }
+            Command::BeginPayment(payment) => self.on_record(
+                &payment.begin.invoice,
+                payment,
+                |ledger, invoice, payment| {
+                    ledger.begin_attempt(invoice, &payment.begin, Some(payment.amount))
+                },
+            ),
             Command::BeginOwnCharge(begin) => {
-                self.begin_own_charge(begin, OwnCaller::default(), None)
+                self.begin_own_charge(&Begin::new(begin, OwnCaller::default(), None))
             }
-            Command::BeginOwnAttempt(own) => self.begin_own_charge(&own.begin, own.caller, None),
-            Command::BeginAtProvider(named) => self.begin_at_provider(named),
-            Command::FinishOwnCharge(finish) => self.finish_own_charge(finish, false),
-            Command::EndOwnFunction(finish) => self.finish_own_charge(finish, true),
-            Command::ReportPayment(news) => self.report_payment(news, None),
-            Command::ReportPaymentOfDay(report) => {
-                self.report_payment(&report.news, Some(report.day))
+            Command::BeginOwnAttempt(own) => {
+                self.begin_own_charge(&Begin::new(&own.begin, own.caller, None))
             }
-            Command::AnswerLookUp(found) => self.answer_look_up(found),
-            Command::GiveBack(back) => self.take_permission_back(back),
-            Command::ResolveByExport(export) => self.resolve_by_export(export),
+            Command::BeginAtProvider(named) => {
+                let own = &named.attempt;
+                let provider = Some((&named.provider, named.admission));
+                self.begin_own_charge(&Begin::new(&own.begin, own.caller, provider))
+            }
+            Command::FinishOwnCharge(finish) => self
+                .with_invoice_or_new(&finish.key.invoice, |ledger, invoice| {
+                    ledger.finish_own_charge(invoice, finish, false)
+                }),
+            Command::EndOwnFunction(finish) => self
+                .with_invoice_or_new(&finish.key.invoice, |ledger, invoice| {
+                    ledger.finish_own_charge(invoice, finish, true)
+                }),
+            Command::ReportPayment(news) => self
+                .with_invoice_or_new(&news.invoice, |ledger, invoice| {
+                    ledger.report_payment(invoice, news, None)
+                }),
+            Command::ReportPaymentOfDay(report) => self
+                .with_invoice_or_new(&report.news.invoice, |ledger, invoice| {
+                    ledger.report_payment(invoice, &report.news, Some(report.day))
+                }),
+            Command::AnswerLookUp(found) => {
+                self.on_invoice_or_new(&found.key.invoice, &**found, Self::answer_look_up)
+            }
+            Command::GiveBack(back) => {
+                self.on_invoice_or_new(&back.invoice, back, Self::take_permission_back)
+            }
+            Command::ResolveByExport(export) => {
+                self.on_invoice_or_new(&export.key.invoice, &**export, Self::resolve_by_export)
+            }
             Command::QuestionPayment(question) => {
                 self.on_invoice(&question.invoice, &**question, Self::question_shared_id)
             }
             Command::PaymentsChecked(index) => Ok(self.note_payments_checked(*index)),
             Command::ChangeOwnInvoice(change) => self.change_own_invoice(change),
-            Command::RequestCharge(request) => self.request_charge(request, None),
+            Command::RequestCharge(request) => self
+                .with_invoice_or_new(&request.submit.invoice, |ledger, invoice| {
+                    ledger.request_charge(invoice, request, None)
+                }),
             Command::RequestAmount(exact) => {
-                self.request_charge(&exact.request, Some(exact.amount))
+                self.with_invoice_or_new(&exact.request.submit.invoice, |ledger, invoice| {
+                    ledger.request_charge(invoice, &exact.request, Some(exact.amount))
+                })
             }
-            Command::RequestLowerAmount(request) => self.request_lower_amount(request),
+            Command::RequestLowerAmount(request) => self.on_invoice_or_new(
+                &request.submit.invoice,
+                &**request,
+                Self::request_lower_amount,
+            ),
             Command::ReportRepeat(report) => {
                 self.on_invoice(&report.invoice, &**report, Self::report_repeat)
             }
@@ -518,8 +582,12 @@ impl Ledger {
             Command::AttachProviderObject(attach) => {
                 self.on_record(&attach.invoice, attach, Self::attach)
             }
-            Command::SettleCharge(settle) => self.settle(settle),
-            Command::ResolveCharge(resolve) => self.resolve(resolve),
+            Command::SettleCharge(settle) => {
+                self.on_invoice_or_new(&settle.invoice, &**settle, Self::settle)
+            }
+            Command::ResolveCharge(resolve) => {
+                self.on_invoice_or_new(&resolve.invoice, &**resolve, Self::resolve)
+            }
             Command::ForceRelease(force) => {
                 self.on_record(&force.invoice, force, Self::force_release)
             }

@@ -24,26 +24,6 @@ pub(crate) const CLOSING_OBJECT_MS: u64 = 1_000;
 pub(crate) const MANUAL: &str = "manual";
 
 impl Ledger {
-    /// Opens a charge attempt for the lease holder, or lets the holder continue the open one.
-    /// Replies with the attempt and its idempotency key.
-    ///
-    /// `amount` is the amount that the holder will charge, and must equal the amount due. None
-    /// stands for the submitted amount.
-    ///
-    /// Refuses a stale token, an invoice that is not submitted or not due, and any charge while
-    /// charges are paused or not allowed yet. Also refuses terms that differ from those of the open
-    /// attempt, the provider object or the charge request, and an attempt whose key may not be sent
-    /// any more.
-    pub(crate) fn begin(
-        &mut self,
-        begin: &BeginCharge,
-        amount: Option<AmountMinor>,
-    ) -> Result<Reply, Rejection> {
-        self.on_record(&begin.invoice, begin, |ledger, invoice, begin| {
-            ledger.begin_attempt(invoice, begin, amount)
-        })
-    }
-
     /// Refuses a charge after a bootstrap or restore, until an operator has allowed charges.
     pub(crate) fn check_charges_allowed(&self) -> Result<(), Rejection> {
         if self.scalars.charges_allowed || !rule!(RestoreForbidsCharges) {
@@ -57,7 +37,9 @@ impl Ledger {
     /// test mode, because a test payment must not pay a real invoice. The provider `manual` is
     /// always allowed.
     pub(crate) fn allows_mode(&self, provider: &ProviderId, live: bool) -> bool {
-        live || !self.is_live() || provider.as_str() == MANUAL || !rule!(LiveLedgerRefusesTests)
+        live || self.extension.live.is_none()
+            || provider.as_str() == MANUAL
+            || !rule!(LiveLedgerRefusesTests)
     }
 
     /// Refuses a charge at this provider while an operator has paused it, or all charges.
@@ -88,8 +70,17 @@ impl Ledger {
         }
     }
 
-    /// Makes the checks of [`Ledger::begin`], and then opens or continues the attempt.
-    fn begin_attempt(
+    /// Opens a charge attempt for the lease holder, or lets the holder continue the open one.
+    /// Replies with the attempt and its idempotency key.
+    ///
+    /// `amount` is the amount that the holder will charge, and must equal the amount due. None
+    /// stands for the submitted amount.
+    ///
+    /// Refuses a stale token, an invoice that is not submitted or not due, and any charge while
+    /// charges are paused or not allowed yet. Also refuses terms that differ from those of the open
+    /// attempt, the provider object or the charge request, and an attempt whose key may not be sent
+    /// any more.
+    pub(crate) fn begin_attempt(
         &mut self,
         invoice: &mut InvoiceHandle,
         begin: &BeginCharge,
@@ -279,10 +270,11 @@ impl Ledger {
         // A refusal must not mark the record as changed.
         invoice.next_number()?;
         let terms = self.trusted_terms(&begin.terms);
-        let number = invoice
-            .change()
-            .slot
-            .open(&begin.invoice, begin.token, terms, self.time())?;
+        let number =
+            invoice
+                .change()
+                .slot
+                .open(&begin.invoice, begin.token, terms, self.lease_time())?;
         let submitted = invoice
             .submission
             .as_ref()

@@ -38,7 +38,11 @@ impl ReportedAttempt {
 
 impl Ledger {
     /// Refuses a wrong key, and a test payment on a live ledger.
-    pub(crate) fn check_entry(&self, record: &RecordEntry) -> Result<(), Rejection> {
+    pub(crate) fn check_entry(
+        &self,
+        known: Option<&Invoice>,
+        record: &RecordEntry,
+    ) -> Result<(), Rejection> {
         let id = &record.invoice;
         let is_payment = record.kind == EntryKind::Payment;
         match &record.key {
@@ -48,12 +52,12 @@ impl Ledger {
             Some(key) => self.check_key(id, key)?,
             None => {}
         }
-        if record.test && is_payment && self.is_live() {
+        if record.test && is_payment && self.extension.live.is_some() {
             // A rehearsal on a copy of this ledger has the same keys.
             let attempt = record
                 .key
                 .as_ref()
-                .and_then(|key| self.invoice(id)?.attempt(key.number));
+                .and_then(|key| known?.attempt(key.number));
             if attempt
                 .and_then(|attempt| attempt.terms.as_ref())
                 .is_none_or(|terms| terms.live)

@@ -6,16 +6,15 @@ use billing_leases::{Decline, Proof};
 
 use crate::audit::AuditEvent;
 use crate::command::{
-    AttemptOutcome, Charged, Finality, NotCharged, Resolution, ResolveCharge, Retry, SettleCharge,
+    AttemptOutcome, Finality, NotCharged, Resolution, ResolveCharge, Retry, SettleCharge,
 };
 use crate::digest::{Tag, digest};
-use crate::ids::{
-    AttemptNumber, FencingToken, IdempotencyKey, InvoiceId, ObjectId, Reference, RetryInMs,
-};
+use crate::ids::{FencingToken, IdempotencyKey, InvoiceId, ObjectId, Reference, RetryInMs};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::invoice_handle::not_found;
 use crate::ledger::record::state::{Invoice, LastSettlement, Phase, backoff_ms};
 use crate::limits::PENDING_MS_MAX;
 use crate::rejection::{Rejection, invalid};
@@ -44,35 +43,34 @@ impl Ledger {
     /// Every other outcome needs the token of the current lease, and ends that lease. It ends the
     /// attempt only if it proves that nothing was charged. If the provider does not know the
     /// customer of a debt that a charge request has just created, the ledger removes that debt.
-    pub(crate) fn settle(&mut self, settle: &SettleCharge) -> Result<Reply, Rejection> {
-        let id = &settle.invoice;
-        self.check_key(id, &settle.key)?;
+    pub(crate) fn settle(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        settle: &SettleCharge,
+    ) -> Result<Reply, Rejection> {
+        self.check_key(&settle.invoice, &settle.key)?;
         match &settle.outcome {
-            AttemptOutcome::Charged(charged) | AttemptOutcome::LookedUp(Some(charged)) => self
-                .with_invoice_or_new(id, |ledger, invoice| {
-                    ledger.record_charge(invoice, settle.key.number, settle.token, charged)
-                }),
-            AttemptOutcome::Cancelled { object } => {
-                self.on_record(id, settle, |ledger, invoice, settle| {
-                    ledger.object_cancelled(invoice, settle, object)
-                })
+            AttemptOutcome::Charged(charged) | AttemptOutcome::LookedUp(Some(charged)) => {
+                let keyed = ReportedAttempt {
+                    number: settle.key.number,
+                    token: settle.token,
+                    as_outcome: true,
+                };
+                self.record_outcome(invoice, keyed, charged)
             }
+            _ if invoice.is_blank() => Err(not_found(&settle.invoice)),
+            AttemptOutcome::Cancelled { object } => self.object_cancelled(invoice, settle, object),
             AttemptOutcome::NotCharged(ended)
-                if settle.token == FencingToken::NONE
-                    && self
-                        .invoice(id)
-                        .is_some_and(|invoice| self.keeps_late_decline(invoice)) =>
+                if settle.token == FencingToken::NONE && self.keeps_late_decline(invoice) =>
             {
-                self.on_record(id, settle, |ledger, invoice, settle| {
-                    ledger.decline_withdrawn(invoice, settle, ended)
-                })
+                self.decline_withdrawn(invoice, settle, ended)
             }
             AttemptOutcome::Declined { .. }
             | AttemptOutcome::NotCharged(_)
             | AttemptOutcome::LookedUp(None)
             | AttemptOutcome::Undecided { .. }
             | AttemptOutcome::Pending { .. }
-            | AttemptOutcome::Unknown { .. } => self.on_record(id, settle, Self::settle_as_holder),
+            | AttemptOutcome::Unknown { .. } => self.settle_as_holder(invoice, settle),
         }
     }
 
@@ -470,23 +468,6 @@ impl Ledger {
         invoice.status_reply()
     }
 
-    /// Records a payment as the outcome of attempt `number`, for any token and in any status. An
-    /// unexpected payment puts the invoice in REVIEW.
-    fn record_charge(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        number: AttemptNumber,
-        token: FencingToken,
-        charged: &Charged,
-    ) -> Result<Reply, Rejection> {
-        let keyed = ReportedAttempt {
-            number,
-            token,
-            as_outcome: true,
-        };
-        self.record_outcome(invoice, keyed, charged)
-    }
-
     /// Applies an operator's finding that an attempt did or did not charge the customer.
     ///
     /// "Charged" records the payment, even if it was struck before. If the payment is recorded
@@ -495,14 +476,15 @@ impl Ledger {
     /// "Not charged" ends the unresolved attempt. The invoice becomes FAILED, unless its balance or
     /// a requested cancellation decides otherwise. Refused while the invoice is leased, or a
     /// payment could still appear.
-    pub(crate) fn resolve(&mut self, resolve: &ResolveCharge) -> Result<Reply, Rejection> {
-        let id = &resolve.invoice;
-        self.check_key(id, &resolve.key)?;
+    pub(crate) fn resolve(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        resolve: &ResolveCharge,
+    ) -> Result<Reply, Rejection> {
+        self.check_key(&resolve.invoice, &resolve.key)?;
         match &resolve.verdict {
-            Resolution::Charged(charged) => self.with_invoice_or_new(id, |ledger, invoice| {
-                ledger.resolve_charged(invoice, resolve, charged)
-            }),
-            Resolution::NotCharged => self.on_record(id, resolve, Self::resolve_not_charged),
+            Resolution::Charged(charged) => self.resolve_charged(invoice, resolve, charged),
+            Resolution::NotCharged => self.resolve_not_charged(invoice, resolve),
         }
     }
 
@@ -516,6 +498,7 @@ impl Ledger {
     ) -> Result<Reply, Rejection> {
         let id = &resolve.invoice;
         let now = self.scalars.now;
+        invoice.check_exists()?;
         let attempt = invoice.attempt_with_key(&resolve.key)?;
         if attempt.own().is_some() {
             return self.resolve_own_not_charged(invoice, resolve);

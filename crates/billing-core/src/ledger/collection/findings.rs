@@ -55,8 +55,12 @@ impl Ledger {
 
     /// Returns the open findings about an invoice, one for each side.
     fn findings_of<'a>(&'a self, id: &'a InvoiceId) -> impl Iterator<Item = &'a Finding> {
-        let findings = self.findings().iter().map(|open| &open.finding);
-        findings.filter(move |finding| finding.key.subject.invoice() == Some(id))
+        self.extension
+            .findings
+            .iter()
+            .flatten()
+            .map(|open| &open.finding)
+            .filter(move |finding| finding.key.subject.invoice() == Some(id))
     }
 
     /// Adds a finding, or replaces the finding with its key. Refuses a new one that has no room.

@@ -15,7 +15,7 @@
 
 mod announce;
 mod case;
-mod causes;
+pub(super) mod causes;
 mod deferrals;
 mod failed_refunds;
 mod findings;

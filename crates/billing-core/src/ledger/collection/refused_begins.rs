@@ -1,14 +1,14 @@
 //! Counts a refused Begin as a call of the application, and tells a person if the refusals last.
 //! Changes no money, and no answer to a Begin.
 
-use crate::command::{BeginOwnCharge, OwnCaller};
 use crate::ids::WallTime;
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
+use crate::ledger::own_charge::request::Begin;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::limits::{APPLICATION_AWAITED_MS, BEGINS_REFUSED_MS};
-use crate::own_charge::{BeginRefusal, OwnChargeState, OwnDebt, RefusedBegins};
-use crate::reply::Reply;
+use crate::own_charge::{BeginRefusal, OwnChargeState, RefusedBegins};
 
 /// An invoice keeps the time of its last call to within this, so that polling changes no record.
 const CALL_PRECISION_MS: u64 = 3_600_000;
@@ -20,70 +20,50 @@ impl Ledger {
         self.extension.last_begin_at
     }
 
-    pub(super) fn note_answer_to_begin(
+    /// Notes a Begin as a call of the application. `refusal` is None if it has got a permission.
+    pub(crate) fn note_answer_to_begin(
         &mut self,
-        begin: &BeginOwnCharge,
-        caller: OwnCaller,
-        reply: &Reply,
+        invoice: &mut InvoiceHandle,
+        begin: &Begin<'_>,
+        refusal: Option<&OwnChargeState>,
     ) {
         if !self.has(Addition::RefusedBegins) {
             return;
         }
         let wall = self.wall_earliest();
         self.extension.last_begin_at = Some(wall);
-        let state = match reply {
-            Reply::OwnChargeState(state) => Some(bare(state)),
-            _ => None,
-        };
-        // Another instance may hold the lease only to be refused too.
-        let is_held = matches!(state, Some(OwnChargeState::Held { .. }));
-        let cause = state.and_then(|state| lasting_cause(begin, caller, state));
-        self.on_open_debt(&begin.invoice, |_, invoice| {
-            let before = invoice.refused_begins();
-            let refused = cause.map(|cause| RefusedBegins {
-                cause,
-                since: before.map_or(wall, |before| before.since.min(wall)),
-                is_repeated: before.is_some(),
-            });
-            if !is_held && refused.as_ref() != invoice.extension.refused_begins.as_deref() {
-                invoice.change().extension.refused_begins = refused.map(Box::new);
-            }
-            let called_at = invoice.extension.called_at.unwrap_or_default();
-            if called_at.ms_until(wall) >= CALL_PRECISION_MS {
-                invoice.change().extension.called_at = Some(wall);
-            }
-        });
-    }
-}
-
-/// Returns the state without its total and its advice.
-fn bare(state: &OwnChargeState) -> &OwnChargeState {
-    match state {
-        OwnChargeState::WithTotal { state, .. } | OwnChargeState::WithNextCall { state, .. } => {
-            bare(state)
+        if !invoice.is_open_debt() {
+            return;
         }
-        state => state,
+        // Another instance may hold the lease only to be refused too.
+        let is_held = matches!(refusal, Some(OwnChargeState::Held { .. }));
+        let cause = refusal.and_then(|state| lasting_cause(begin, state));
+        let before = invoice.refused_begins();
+        let refused = cause.map(|cause| RefusedBegins {
+            cause,
+            since: before.map_or(wall, |before| before.since.min(wall)),
+            is_repeated: before.is_some(),
+        });
+        if !is_held && refused.as_ref() != invoice.extension.refused_begins.as_deref() {
+            invoice.change().extension.refused_begins = refused.map(Box::new);
+        }
+        let called_at = invoice.extension.called_at.unwrap_or_default();
+        if called_at.ms_until(wall) >= CALL_PRECISION_MS {
+            invoice.change().extension.called_at = Some(wall);
+        }
     }
 }
 
-/// Returns the cause of a bare refusal. None: time ends that refusal, or another rule lists the
+/// Returns the cause of a refusal. None: time ends that refusal, or another rule lists the
 /// invoice for it.
-fn lasting_cause(
-    begin: &BeginOwnCharge,
-    caller: OwnCaller,
-    state: &OwnChargeState,
-) -> Option<BeginRefusal> {
+fn lasting_cause(begin: &Begin<'_>, state: &OwnChargeState) -> Option<BeginRefusal> {
     match state {
         OwnChargeState::OtherAmount { .. } => Some(BeginRefusal::OtherAmount(begin.amount)),
         OwnChargeState::Outdated { version: highest } => Some(BeginRefusal::Outdated {
-            version: caller.version?,
+            version: begin.caller.version?,
             highest: *highest,
         }),
-        OwnChargeState::OtherDebt { .. } => Some(BeginRefusal::OtherDebt(OwnDebt {
-            customer: begin.customer.clone(),
-            total: begin.total,
-            currency: begin.currency,
-        })),
+        OwnChargeState::OtherDebt { .. } => Some(BeginRefusal::OtherDebt(begin.debt.clone())),
         OwnChargeState::Paused(_) | OwnChargeState::Withheld { .. } => Some(BeginRefusal::Paused),
         OwnChargeState::WithTotal { .. }
         | OwnChargeState::WithNextCall { .. }

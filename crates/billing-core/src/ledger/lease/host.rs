@@ -15,26 +15,11 @@ impl Host for Ledger {
     type Invoice = InvoiceHandle;
 
     fn time(&self) -> Now {
-        Now {
-            cluster: self.scalars.now,
-            wall: self.wall_earliest(),
-        }
+        self.lease_time()
     }
 
     fn settings(&self) -> Settings {
-        let config = &self.config;
-        Settings {
-            ttl_max: config.ttl_max,
-            answers_kept_max: config.answers_kept_max,
-            leases_per_session_max: config.leases_per_session_max,
-            waiters_per_invoice_max: config.waiters_per_invoice_max,
-            waiters_per_session_max: config.waiters_per_session_max,
-            sessions_open_max: config.sessions_open_max,
-            sessions_ended_max: config.sessions_ended_max,
-            grants_from: self.scalars.grants_from,
-            has_absent_waiters: self.has(Addition::AbsentWaiters),
-            has_aged_refusals: self.has(Addition::AgedRefusals),
-        }
+        self.lease_settings()
     }
 
     fn counters(&mut self) -> Counters<'_> {
@@ -61,7 +46,10 @@ impl Host for Ledger {
         id: &InvoiceId,
         rule: impl FnOnce(&mut Self, &mut InvoiceHandle) -> T,
     ) -> T {
-        self.with_invoice_or_new(id, rule)
+        let mut invoice = self.take_or_blank(id);
+        let result = rule(self, &mut invoice);
+        self.give_back(invoice);
+        result
     }
 
     fn check_leasable(&self, id: &InvoiceId) -> Result<(), Rejection> {
@@ -117,5 +105,32 @@ impl AsRef<Slot> for InvoiceHandle {
 impl AsMut<Slot> for InvoiceHandle {
     fn as_mut(&mut self) -> &mut Slot {
         &mut self.change().slot
+    }
+}
+
+impl Ledger {
+    /// Returns the limits and switches of the lease table.
+    pub(crate) fn lease_settings(&self) -> Settings {
+        let config = &self.config;
+        Settings {
+            ttl_max: config.ttl_max,
+            answers_kept_max: config.answers_kept_max,
+            leases_per_session_max: config.leases_per_session_max,
+            waiters_per_invoice_max: config.waiters_per_invoice_max,
+            waiters_per_session_max: config.waiters_per_session_max,
+            sessions_open_max: config.sessions_open_max,
+            sessions_ended_max: config.sessions_ended_max,
+            grants_from: self.scalars.grants_from,
+            has_absent_waiters: self.has(Addition::AbsentWaiters),
+            has_aged_refusals: self.has(Addition::AgedRefusals),
+        }
+    }
+
+    /// Returns both clocks, as the lease table reads them.
+    pub(crate) fn lease_time(&self) -> Now {
+        Now {
+            cluster: self.scalars.now,
+            wall: self.wall_earliest(),
+        }
     }
 }

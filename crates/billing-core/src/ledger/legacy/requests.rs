@@ -10,13 +10,15 @@ impl Ledger {
     /// Like [`Ledger::takes_request`], with that limit.
     pub(super) fn takes_request_v4(&self, request: &RequestCharge) -> Result<bool, Rejection> {
         let id = &request.submit.invoice;
-        if let Some(known) = self.invoice(id)
-            && known.retries >= REQUEST_DECLINES_MAX
-            && self.needs_attempt(known, request)?
-        {
-            let invoice = id.clone();
-            return Err(Rejection::AttemptsUsedUp { invoice });
+        if let Some(known) = self.invoice(id) {
+            if !self.needs_attempt(known, request)? {
+                return Ok(false);
+            }
+            if known.retries >= REQUEST_DECLINES_MAX {
+                let invoice = id.clone();
+                return Err(Rejection::AttemptsUsedUp { invoice });
+            }
         }
-        self.takes_request(request)
+        self.check_may_charge(id, &request.account).map(|()| true)
     }
 }

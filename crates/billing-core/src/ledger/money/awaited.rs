@@ -29,43 +29,41 @@ impl Ledger {
     /// ones. Refunds, disputes and the entries of a stated debt go to `record_entry`.
     pub(crate) fn record_early(
         &mut self,
+        invoice: &mut InvoiceHandle,
         record: &RecordEntry,
         awaited: &Awaited,
     ) -> Result<Reply, Rejection> {
-        let known = self.invoice(&record.invoice);
-        if known.is_some_and(|invoice| invoice.submission.is_some())
+        if invoice.submission.is_some()
             || record.kind.payment().is_some()
             || !rule!(MoneyWaitsForDebt)
         {
-            return self.record_entry(record);
+            return self.record_entry(invoice, record);
         }
-        self.check_entry(record)?;
-        self.on_invoice_or_new(&record.invoice, record, |ledger, invoice, record| {
-            let before = invoice.extension.awaited.clone();
-            let is_new = invoice.account().book.line(&record.id).is_none();
-            invoice.change().await_debt(awaited);
-            if let Err(refused) = ledger.record_kind(invoice, record) {
-                invoice.change().extension.awaited = before;
-                return Err(refused);
-            }
-            let fits = before.is_none_or(|before| before.fits(awaited));
-            let account = invoice.account();
-            let doubt = account.book.line(&record.id).and_then(|line| line.doubt);
-            let entry = record.id.clone();
-            let fact = match doubt {
-                _ if account.is_given_up() => None,
-                Some((Doubt::OtherDebt, _)) => None,
-                _ if !fits && (is_new || doubt.is_some()) => Some(FactKind::Doubted {
-                    entry,
-                    doubt: Doubt::OtherDebt,
-                }),
-                // A webhook has reported the payment first, as an unexpected one.
-                Some(_) => Some(FactKind::Confirmed { entry }),
-                None => None,
-            };
-            ledger.context.origin = Origin::Ledger;
-            ledger.append_facts(invoice, MoneyChangeCause::Other, fact)
-        })
+        self.check_entry(Some(invoice), record)?;
+        let before = invoice.extension.awaited.clone();
+        let is_new = invoice.account().book.line(&record.id).is_none();
+        invoice.change().await_debt(awaited);
+        if let Err(refused) = self.record_kind(invoice, record) {
+            invoice.change().extension.awaited = before;
+            return Err(refused);
+        }
+        let fits = before.is_none_or(|before| before.fits(awaited));
+        let account = invoice.account();
+        let doubt = account.book.line(&record.id).and_then(|line| line.doubt);
+        let entry = record.id.clone();
+        let fact = match doubt {
+            _ if account.is_given_up() => None,
+            Some((Doubt::OtherDebt, _)) => None,
+            _ if !fits && (is_new || doubt.is_some()) => Some(FactKind::Doubted {
+                entry,
+                doubt: Doubt::OtherDebt,
+            }),
+            // A webhook has reported the payment first, as an unexpected one.
+            Some(_) => Some(FactKind::Confirmed { entry }),
+            None => None,
+        };
+        self.context.origin = Origin::Ledger;
+        self.append_facts(invoice, MoneyChangeCause::Other, fact)
     }
 
     /// Postpones an invoice like `postpone`, which ends the holder's lease, and stores a typed
@@ -97,21 +95,22 @@ impl Ledger {
 
     /// Cancels an invoice like `withdraw_invoice`, and stores the worker's reason. With
     /// `even_if_unknown`, an unknown id becomes CANCELLED, and stays so when its debt is stated.
-    pub(crate) fn cancel_debt(&mut self, debt: &CancelDebt) -> Result<Reply, Rejection> {
-        let id = &debt.cancel.invoice;
-        if debt.even_if_unknown && self.invoice(id).is_none_or(Invoice::is_lease_only) {
-            let any = Awaited::default();
-            self.with_invoice_or_new(id, |_, invoice| invoice.change().await_debt(&any));
+    pub(crate) fn cancel_debt(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        debt: &CancelDebt,
+    ) -> Result<Reply, Rejection> {
+        if debt.even_if_unknown && invoice.is_lease_only() {
+            invoice.change().await_debt(&Awaited::default());
         }
-        self.on_invoice(id, debt, |ledger, invoice, debt| {
-            // A worker's reason must not replace an operator's decision.
-            let was_open = invoice.phase != Phase::Cancelled && !invoice.account().is_given_up();
-            let reply = ledger.withdraw_invoice(invoice, debt)?;
-            if was_open && !invoice.ignores_cancellation(debt) {
-                invoice.change().extension.stop_reason = debt.stop_reason;
-            }
-            Ok(reply)
-        })
+        invoice.check_is_invoice()?;
+        // A worker's reason must not replace an operator's decision.
+        let was_open = invoice.phase != Phase::Cancelled && !invoice.account().is_given_up();
+        let reply = self.withdraw_invoice(invoice, debt)?;
+        if was_open && !invoice.ignores_cancellation(debt) {
+            invoice.change().extension.stop_reason = debt.stop_reason;
+        }
+        Ok(reply)
     }
 
     /// Ends the invoice's wait for its debt, which has just been stated. If entries have arrived

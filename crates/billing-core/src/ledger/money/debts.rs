@@ -35,8 +35,12 @@ impl Ledger {
     ///
     /// An application becomes the owner, unless the invoice is PAID or CANCELLED. A deliberate
     /// correction, even to the same amount, ends the questions about that amount.
-    pub(crate) fn state_debt(&mut self, debt: &StateDebt) -> Result<Reply, Rejection> {
-        self.state_amount(debt, StatedAmount::Whole)
+    pub(crate) fn state_debt(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        debt: &StateDebt,
+    ) -> Result<Reply, Rejection> {
+        self.state_amount(invoice, debt, StatedAmount::Whole)
     }
 
     /// States a debt like `state_debt`. Each entry from outside with an earlier date is then a
@@ -44,39 +48,46 @@ impl Ledger {
     ///
     /// For example, an export has 50 open of 80. If the provider then shows last week's deposit of
     /// 30, only a person knows whether 50 or 20 are due.
-    pub(crate) fn state_open_amount(&mut self, debt: &StateDebt) -> Result<Reply, Rejection> {
-        self.state_amount(debt, StatedAmount::Open)
+    pub(crate) fn state_open_amount(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        debt: &StateDebt,
+    ) -> Result<Reply, Rejection> {
+        self.state_amount(invoice, debt, StatedAmount::Open)
     }
 
-    fn state_amount(&mut self, debt: &StateDebt, kind: StatedAmount) -> Result<Reply, Rejection> {
+    fn state_amount(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        debt: &StateDebt,
+        kind: StatedAmount,
+    ) -> Result<Reply, Rejection> {
         if debt.owner == Owner::Source {
             return Err(invalid("owner", "OPERATOR or API: a source reports rows"));
         }
-        self.on_invoice_or_new(&debt.submit.invoice, debt, |ledger, invoice, debt| {
-            let is_confirmed = invoice.is_corrected_by(debt);
-            let reply = ledger.apply_statement(invoice, debt)?;
-            let open_amount_at = match (kind, reply == UNCHANGED) {
-                (StatedAmount::Open, false) => Some(ledger.wall_earliest()),
-                (StatedAmount::Whole, true) if is_confirmed && !invoice.is_settled() => None,
-                (StatedAmount::Whole, false) => None,
-                (_, true) => invoice.extension.open_amount_at,
-            };
-            if invoice.extension.open_amount_at != open_amount_at {
-                invoice.change().extension.open_amount_at = open_amount_at;
-            }
-            // Even the same amount says that it is the whole debt, which no job may lower.
-            if invoice.extension.stated_by_request.is_some() && !invoice.is_settled() {
-                invoice.change().extension.stated_by_request = None;
-            }
-            ledger.admit_early_entries(invoice);
-            if invoice.has_journal() && invoice.is_corrected_by(debt) {
-                ledger.confirm_debt(invoice);
-            }
-            if debt.owner == Owner::Api && !invoice.is_settled() {
-                invoice.adopt(Owner::Api);
-            }
-            Ok(reply)
-        })
+        let is_confirmed = invoice.is_corrected_by(debt);
+        let reply = self.apply_statement(invoice, debt)?;
+        let open_amount_at = match (kind, reply == UNCHANGED) {
+            (StatedAmount::Open, false) => Some(self.wall_earliest()),
+            (StatedAmount::Whole, true) if is_confirmed && !invoice.is_settled() => None,
+            (StatedAmount::Whole, false) => None,
+            (_, true) => invoice.extension.open_amount_at,
+        };
+        if invoice.extension.open_amount_at != open_amount_at {
+            invoice.change().extension.open_amount_at = open_amount_at;
+        }
+        // Even the same amount says that it is the whole debt, which no job may lower.
+        if invoice.extension.stated_by_request.is_some() && !invoice.is_settled() {
+            invoice.change().extension.stated_by_request = None;
+        }
+        self.admit_early_entries(invoice);
+        if invoice.has_journal() && invoice.is_corrected_by(debt) {
+            self.confirm_debt(invoice);
+        }
+        if debt.owner == Owner::Api && !invoice.is_settled() {
+            invoice.adopt(Owner::Api);
+        }
+        Ok(reply)
     }
 
     /// Ends the questions about the debt's amount, because the owner has repeated the debt on
@@ -105,11 +116,14 @@ impl Ledger {
 
     /// Creates an invoice for an operator, and never corrects one. A repeat changes nothing, and
     /// another amount, currency or customer is refused.
-    pub(crate) fn submit(&mut self, submit: &SubmitInvoice) -> Result<Reply, Rejection> {
-        let known = self.invoice(&submit.invoice);
-        match known.and_then(|invoice| invoice.submission.as_ref()) {
+    pub(crate) fn submit(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        submit: &SubmitInvoice,
+    ) -> Result<Reply, Rejection> {
+        match &invoice.submission {
             Some(known) => check_same_bill(known, submit, None).map(|()| UNCHANGED),
-            None => self.state_debt(&StateDebt::new(submit.clone(), Owner::Operator)),
+            None => self.state_debt(invoice, &StateDebt::new(submit.clone(), Owner::Operator)),
         }
     }
 

@@ -81,7 +81,7 @@ impl Ledger {
         if invoice.needs_withdrawal()? {
             invoice.change().open_journal();
             self.suspend_schedule(invoice);
-            let number = invoice.change().slot.add_withdrawn(id, self.time())?;
+            let number = invoice.change().slot.add_withdrawn(id, self.lease_time())?;
             return self.request_withdrawal(invoice, withdraw, number);
         }
         let Some(attempt) = invoice

@@ -111,14 +111,17 @@ impl Invoice {
 }
 
 impl Ledger {
-    pub(crate) fn record_entry(&mut self, record: &RecordEntry) -> Result<Reply, Rejection> {
-        self.check_entry(record)?;
-        match record.kind {
-            EntryKind::Payment => {
-                self.on_invoice_or_new(&record.invoice, record, Self::record_kind)
-            }
-            _ => self.on_invoice(&record.invoice, record, Self::record_kind),
+    /// Records an entry. Only a payment may name an unknown id.
+    pub(crate) fn record_entry(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        record: &RecordEntry,
+    ) -> Result<Reply, Rejection> {
+        self.check_entry(Some(invoice), record)?;
+        if record.kind != EntryKind::Payment {
+            invoice.check_is_invoice()?;
         }
+        self.record_kind(invoice, record)
     }
 
     pub(super) fn record_kind(

@@ -11,6 +11,7 @@ use billing_account::Account;
 use super::status::MoneyChangeCause;
 use crate::audit::AuditEvent;
 use crate::command::ReportLostChange;
+use crate::debt::InvoiceNextStep;
 use crate::debt::{Awaited, NextStepKind};
 use crate::ids::{AmountMinor, FencingToken};
 use crate::journal::FactKind;
@@ -52,11 +53,12 @@ impl Ledger {
         &mut self,
         invoice: &mut InvoiceHandle,
         amount: AmountMinor,
+        step: Option<InvoiceNextStep>,
     ) -> Result<Reply, Rejection> {
         let account = invoice.account();
         let ended = FactKind::LostChangeEnded { due: amount.get() };
         let owed = FactKind::ShortfallOwed { amount };
-        let step = self.next_step(invoice, &account);
+
         let (answer, asked) = match step.map(|step| (step.kind, step.amount)) {
             Some((NextStepKind::CheckLostChange, asked)) => (ended, asked),
             Some((NextStepKind::RecordLostEntries, asked)) => (owed, asked),

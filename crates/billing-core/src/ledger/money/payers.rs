@@ -38,7 +38,7 @@ impl Ledger {
         if others.len() > LISTED_INVOICES_MAX {
             return Err(invalid("other_invoice_ids", "at most 16 ids"));
         }
-        self.check_entry(record)?;
+        self.check_entry(self.invoice(&record.invoice), record)?;
         // The invoice that has the payment has compared its customer.
         if others.iter().any(|id| self.offer(id, &record.id).is_some()) {
             return self.record_money(&money);

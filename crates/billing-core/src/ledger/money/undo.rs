@@ -47,9 +47,12 @@ impl Ledger {
                 self.record_typed(money)
             }
             Action::Strike(strike) => self.strike(strike),
-            Action::Cancel(debt) => self.cancel_debt(debt),
-            Action::Resolve(resolve) => self.resolve(resolve),
-            Action::ResolveOn { resolve, date } => self.resolve_on(resolve, *date),
+            Action::Cancel(debt) => self.on_invoice_or_new(id, debt, Self::cancel_debt),
+            Action::Resolve(resolve) => self.on_invoice_or_new(id, resolve, Self::resolve),
+            Action::ResolveOn { resolve, date } => self
+                .with_invoice_or_new(id, |ledger, invoice| {
+                    ledger.resolve_on(invoice, resolve, *date)
+                }),
             Action::AnswerEntry { entry, answer, .. } => {
                 self.on_invoice(id, &(), |ledger, invoice, ()| {
                     ledger.answer_entry(invoice, entry, answer)
@@ -62,7 +65,11 @@ impl Ledger {
             Action::Correct(correct) => {
                 self.mend(id, |ledger, invoice| ledger.correct(invoice, correct))
             }
-            Action::Undo(undo) => self.mend(id, |ledger, invoice| ledger.undo(invoice, undo)),
+            Action::Undo(undo) => {
+                let invoice = self.known_invoice(id)?;
+                let undoable = self.undoable(invoice, &invoice.account());
+                self.mend(id, |ledger, invoice| ledger.undo(invoice, undo, &undoable))
+            }
             Action::ExplainRefund {
                 refund, was_gift, ..
             } => self.on_invoice(id, refund, |ledger, invoice, refund| {
@@ -74,8 +81,10 @@ impl Ledger {
                 })
             }
             Action::ConfirmDue { amount, .. } => {
+                let invoice = self.known_invoice(id)?;
+                let step = self.next_step(invoice, &invoice.account());
                 self.on_invoice(id, amount, |ledger, invoice, amount| {
-                    ledger.confirm_due(invoice, *amount)
+                    ledger.confirm_due(invoice, *amount, step)
                 })
             }
             Action::StateTotal { total, other, .. } => {
@@ -356,7 +365,12 @@ impl Ledger {
     }
 
     /// Takes one of the invoice's undoable actions back. A repeat changes nothing.
-    fn undo(&mut self, invoice: &mut InvoiceHandle, undo: &UndoAction) -> Result<Reply, Rejection> {
+    fn undo(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        undo: &UndoAction,
+        undoable: &[UndoableAction],
+    ) -> Result<Reply, Rejection> {
         let journal = invoice.journal();
         let fact = journal
             .get(undo.number as usize)
@@ -385,10 +399,8 @@ impl Ledger {
             }
             _ => {}
         }
-        let account = invoice.account();
-        let action = self
-            .undoable(invoice, &account)
-            .into_iter()
+        let action = undoable
+            .iter()
             .find(|action| action.number == undo.number)
             .ok_or_else(|| invalid("number", "that of an operator's action which still stands"))?;
         match action.warning.filter(|_| !self.context.act.confirmed) {

@@ -30,40 +30,42 @@ impl Ledger {
     /// provider object with other details than the request's is cancelled before that attempt.
     pub(crate) fn request_charge(
         &mut self,
+        invoice: &mut InvoiceHandle,
         request: &RequestCharge,
         only_amount: Option<AmountMinor>,
     ) -> Result<Reply, Rejection> {
-        let id = &request.submit.invoice;
-        let known = self.invoice(id);
-        if known.is_some_and(|invoice| invoice.submission.is_none() && !invoice.is_lease_only()) {
+        if invoice.submission.is_none() && !invoice.is_lease_only() {
             // Entries have waited for this debt, so it is stated first. That changes the ledger, so
             // the command cannot be refused afterwards.
-            self.state_debt(&request.statement())?;
-            return self.request_charge(request, only_amount).or(Ok(UNCHANGED));
+            self.state_debt(invoice, &request.statement())?;
+            return self
+                .request_charge(invoice, request, only_amount)
+                .or(Ok(UNCHANGED));
         }
-        let due = known
-            .filter(|invoice| invoice.submission.is_some())
-            .map_or(request.submit.amount.get(), |invoice| invoice.balance().due);
-        if !self.takes_request(request)? || only_amount.is_some_and(|amount| amount.get() != due) {
+        let due = match invoice.submission {
+            Some(_) => invoice.balance().due,
+            None => request.submit.amount.get(),
+        };
+        if !self.takes_request(invoice, request)?
+            || only_amount.is_some_and(|amount| amount.get() != due)
+        {
             return Ok(UNCHANGED);
         }
-        self.on_invoice_or_new(id, request, |ledger, invoice, request| {
-            if invoice.submission.is_none() {
-                ledger.apply_statement(invoice, &request.statement())?;
-                invoice.change().extension.stated_by_request = Some(());
-            }
-            invoice.adopt(Owner::Api);
-            invoice.change().extension.only_amount = only_amount;
-            let is_early = invoice.retries > 0 && invoice.next_try > ledger.scalars.now;
-            let early = invoice
-                .change()
-                .extension
-                .early_attempts
-                .get_or_insert_default();
-            early.is_pending = is_early && rule!(RequestsSpareSchedule);
-            ledger.drop_other_details(invoice, request);
-            Ok(ledger.place_order(invoice, request))
-        })
+        if invoice.submission.is_none() {
+            self.apply_statement(invoice, &request.statement())?;
+            invoice.change().extension.stated_by_request = Some(());
+        }
+        invoice.adopt(Owner::Api);
+        invoice.change().extension.only_amount = only_amount;
+        let is_early = invoice.retries > 0 && invoice.next_try > self.scalars.now;
+        let early = invoice
+            .change()
+            .extension
+            .early_attempts
+            .get_or_insert_default();
+        early.is_pending = is_early && rule!(RequestsSpareSchedule);
+        self.drop_other_details(invoice, request);
+        Ok(self.place_order(invoice, request))
     }
 
     /// Forgets the details of an earlier request if this one has others, and marks their provider
@@ -84,35 +86,31 @@ impl Ledger {
     /// job asks for 50. A late copy of the request for 80 is then refused.
     pub(crate) fn request_lower_amount(
         &mut self,
+        invoice: &mut InvoiceHandle,
         request: &RequestCharge,
     ) -> Result<Reply, Rejection> {
         let submit = &request.submit;
         let id = &submit.invoice;
-        let is_lower = self
-            .invoice(id)
-            .filter(|invoice| self.job_may_lower_debt(invoice))
-            .and_then(|invoice| invoice.submission.as_ref())
-            .is_some_and(|known| {
+        let is_lower = self.job_may_lower_debt(invoice)
+            && invoice.submission.as_ref().is_some_and(|known| {
                 known.customer == submit.customer
                     && known.currency == submit.currency
                     && known.amount > submit.amount
             });
         if !is_lower {
-            return self.request_charge(request, Some(submit.amount));
+            return self.request_charge(invoice, request, Some(submit.amount));
         }
         self.check_may_charge(id, &request.account)?;
-        self.on_invoice(id, request, |ledger, invoice, request| {
-            invoice.check_order_account(&request.account)?;
-            let lowered = StateDebt {
-                replaces_revision: invoice.stated().map_or(0, |stated| stated.revision),
-                ..request.statement()
-            };
-            let reply = ledger.apply_statement(invoice, &lowered)?;
-            invoice.change().extension.stated_by_request = Some(());
-            Ok(reply)
-        })?;
+
+        invoice.check_order_account(&request.account)?;
+        let lowered = StateDebt {
+            replaces_revision: invoice.stated().map_or(0, |stated| stated.revision),
+            ..request.statement()
+        };
+        self.apply_statement(invoice, &lowered)?;
+        invoice.change().extension.stated_by_request = Some(());
         // The ledger has changed, so the command cannot be refused any more.
-        self.request_charge(request, Some(submit.amount))
+        self.request_charge(invoice, request, Some(submit.amount))
             .or(Ok(UNCHANGED))
     }
 
@@ -145,17 +143,15 @@ impl Ledger {
     /// Refuses a request that contradicts the invoice, or that needs an attempt while its account
     /// may not charge. Also refuses an invoice that is not due, has used up its attempts, or needs
     /// an operator because its payment has gone back.
-    pub(crate) fn takes_request(&self, request: &RequestCharge) -> Result<bool, Rejection> {
-        let id = &request.submit.invoice;
-        if let Some(known) = self.invoice(id)
-            && !self.needs_attempt(known, request)?
-        {
+    fn takes_request(&self, invoice: &Invoice, request: &RequestCharge) -> Result<bool, Rejection> {
+        if !self.needs_attempt(invoice, request)? {
             return Ok(false);
         }
-        self.check_may_charge(id, &request.account).map(|()| true)
+        self.check_may_charge(&invoice.id, &request.account)
+            .map(|()| true)
     }
 
-    /// Whether a known invoice needs a new attempt for this request. It does not if it has the
+    /// Whether the invoice needs a new attempt for this request. It does not if it has the
     /// answer already, or an attempt that will bring one.
     pub(crate) fn needs_attempt(
         &self,

@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use billing_leases::{Attempt, Host};
 
+use super::request::Begin;
 use super::versions::Standing;
-use crate::command::{
-    AcquireLease, BeginCharge, BeginOwnCharge, OwnCaller, OwnLease, OwnTimes, Requester, StateDebt,
-    SubmitInvoice, Terms,
-};
+use super::versions::submission_of;
+use crate::command::{AcquireLease, BeginCharge, OwnLease, OwnTimes, Requester, StateDebt, Terms};
 use crate::debt::{Owner, StopReason};
 use crate::ids::{
     AccountId, ClusterTime, FencingToken, Priority, TtlMs, ValidForMs, WaitMs, WallTime,
@@ -27,134 +26,104 @@ use crate::rule;
 const APPLICATION: &str = "application";
 
 impl Ledger {
-    /// States the invoice if it is new, and replies with a permission or with the reason why the
-    /// caller gets none. A permission comes with the lease and an open attempt.
-    ///
-    /// Refuses an invoice that workers charge, another total, currency or customer than the
-    /// recorded one unless its version is higher, a stale token, and a request id that is used up.
-    ///
-    /// With a `pause`, the caller gets that in place of a new permission. Only an outage lets an
-    /// open attempt continue, because that risks no further invoice.
-    pub(crate) fn begin_own_charge(
-        &mut self,
-        begin: &BeginOwnCharge,
-        caller: OwnCaller,
-        pause: Option<OwnChargeState>,
-    ) -> Result<Reply, Rejection> {
-        let id = &begin.invoice;
-        let known = self.invoice(id);
-        if let Some(invoice) = known {
-            invoice.check_not_for_workers()?;
-        }
-        if let Some(invoice) = known
-            && let Some(recorded) = invoice.debt()
+    /// Replies with a permission, or with the reason why the caller gets none. A permission comes with
+    /// the lease and an open attempt.
+    pub(crate) fn begin_own_charge(&mut self, begin: &Begin<'_>) -> Result<Reply, Rejection> {
+        let id = begin.invoice;
+        if let Some(refusal) =
+            self.with_invoice_or_new(id, |ledger, invoice| ledger.take_debt(invoice, begin))?
         {
-            match invoice.standing_of(recorded, begin, caller.version) {
-                Standing::Current => {}
-                Standing::Higher(version) => {
-                    self.check_own_lease(begin)?;
-                    self.raise_version(begin, version);
-                }
-                Standing::Outdated(version) => {
-                    let reply = invoice.reply_with(self.outdated_state(invoice, version));
-                    self.use_up_request(begin.request);
-                    return Ok(reply);
-                }
-                Standing::Other(expected) => {
-                    return self.refuse_other_debt(invoice, &expected, begin);
-                }
-            }
-        } else {
-            self.check_own_lease(begin)?;
-            self.state_own_debt(begin)?;
-            if let Some(version) = caller.version {
-                self.raise_version(begin, version);
-            }
+            return Ok(refusal);
         }
-        let answer = self.with_existing_invoice(id, |ledger, invoice| {
-            let answer = ledger.answer_without_new_permission(invoice, begin, caller);
-            let continues_in_outage = matches!(pause, Some(OwnChargeState::Withheld { .. }))
-                && invoice.unresolved_attempt().is_some();
-            let pause = pause.filter(|_| !continues_in_outage);
-            answer.or_else(|| Some(invoice.reply_with(pause?)))
-        });
-        if let Some(answer) = answer {
-            if !matches!(answer, Reply::Permitted(_)) {
-                self.use_up_request(begin.request);
-            }
+        // Another invoice's payment may name this one.
+        self.follow_shared_payments();
+        if let Some(version) = begin.caller.version {
+            self.with_existing_invoice(id, |ledger, invoice| {
+                ledger.raise_version(invoice, &begin.debt, version)
+            });
+            self.follow_shared_payments();
+        }
+        if let Some(answer) = self.with_existing_invoice(id, |ledger, invoice| {
+            ledger.answer_without_new_permission(invoice, begin)
+        })? {
             return Ok(answer);
         }
-        self.check_own_lease(begin)?;
-        if let OwnLease::New { holder, ttl } = &begin.lease {
-            let requester = Requester::Implicit {
-                request: begin.request,
-                holder: holder.clone(),
-                ttl: ttl.unwrap_or(TtlMs::OWN_CHARGE.min(self.config.ttl_max)),
-            };
-            billing_leases::acquire(
-                self,
-                &AcquireLease {
-                    invoice: id.clone(),
-                    requester,
-                    wait: WaitMs::new(0)?,
-                },
-            )?;
+        if let Some(acquire) = self.lease_request(begin)? {
+            billing_leases::acquire(self, &acquire)?;
         }
-        self.with_existing_invoice(id, |ledger, invoice| ledger.permit(invoice, begin, caller))
+        self.with_existing_invoice(id, |ledger, invoice| ledger.permit(invoice, begin))
+    }
+
+    /// States the debt if it is new, or else compares it with the recorded one. Returns the reply if
+    /// the caller's version is outdated, or its debt is another one.
+    ///
+    /// Refuses an invoice that workers charge. A Begin that would change the debt must pass
+    /// [`Ledger::check_own_lease`] first.
+    fn take_debt(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        begin: &Begin<'_>,
+    ) -> Result<Option<Reply>, Rejection> {
+        invoice.check_not_for_workers()?;
+        match invoice.standing_of(begin) {
+            Standing::Current => {}
+            Standing::New => {
+                self.check_own_lease(invoice, begin)?;
+                self.state_own_debt(invoice, begin)?;
+            }
+            Standing::Higher => self.check_own_lease(invoice, begin)?,
+            Standing::Outdated(highest) => {
+                let state = self.outdated_state(invoice, highest);
+                return Ok(Some(self.refuse_begin(invoice, begin, state)));
+            }
+            Standing::Other(expected) => {
+                let state = self.other_debt_state(invoice, &expected, &begin.debt)?;
+                self.note_answer_to_begin(invoice, begin, Some(&state));
+                return Ok(Some(Reply::OwnChargeState(Box::new(state))));
+            }
+        }
+        Ok(None)
     }
 
     /// Refuses a token that does not hold the lease, and a request that cannot get a new lease.
     ///
     /// A request id is good for one answer. A delayed copy of a Begin would otherwise open an
     /// attempt that no client waits for.
-    fn check_own_lease(&self, begin: &BeginOwnCharge) -> Result<(), Rejection> {
-        let invoice = &begin.invoice;
+    fn check_own_lease(&self, invoice: &InvoiceHandle, begin: &Begin<'_>) -> Result<(), Rejection> {
         let session = begin.request.session();
         let is_used_up = self.sessions.has_ended(session);
-        match &begin.lease {
-            OwnLease::Held(token) => match self.invoice(invoice) {
-                Some(known) if is_used_up && self.has(Addition::OwnPayments) => {
-                    known.check_token(*token)?;
-                    Err(invalid("request_id", "drawn at random for each Begin"))
+        let lease_ended = || Rejection::LeaseEnded {
+            invoice: invoice.id.clone(),
+            token: begin.token(),
+        };
+        let not_random = || invalid("request_id", "drawn at random for each Begin");
+        match begin.lease {
+            OwnLease::Held(_) if invoice.is_blank() => Err(lease_ended()),
+            OwnLease::Held(token) => {
+                invoice.check_token(*token)?;
+                if is_used_up && self.has(Addition::OwnPayments) {
+                    return Err(not_random());
                 }
-                Some(known) => known.check_token(*token),
-                None => Err(Rejection::LeaseEnded {
-                    invoice: invoice.clone(),
-                    token: *token,
-                }),
-            },
+                Ok(())
+            }
+            OwnLease::New { .. } if is_used_up => Err(lease_ended()),
+            OwnLease::New { .. } if self.sessions.is_open(session) => Err(not_random()),
             OwnLease::New { ttl, .. } => {
-                if is_used_up {
-                    return Err(Rejection::LeaseEnded {
-                        invoice: invoice.clone(),
-                        token: FencingToken::NONE,
-                    });
-                }
-                if self.sessions.is_open(session) {
-                    return Err(invalid("request_id", "drawn at random for each Begin"));
-                }
-                self.settings().check_ttl(*ttl)?;
-                self.settings().check_session_bound(&self.sessions)
+                self.lease_settings().check_ttl(*ttl)?;
+                self.lease_settings().check_session_bound(&self.sessions)
             }
         }
     }
 
-    /// Creates the invoice for its application. Money that has waited for the debt counts at once,
-    /// and so does another invoice's payment that names it.
-    fn state_own_debt(&mut self, begin: &BeginOwnCharge) -> Result<(), Rejection> {
-        let submit = SubmitInvoice {
-            invoice: begin.invoice.clone(),
-            customer: begin.customer.clone(),
-            amount: begin.total,
-            currency: begin.currency,
-            due_at: None,
-            priority: Priority::default(),
-        };
-        self.state_debt(&StateDebt::new(submit, Owner::Api))?;
-        self.with_existing_invoice(&begin.invoice, |_, invoice| {
-            invoice.change().extension.own_charges = Some(());
-        });
-        self.follow_shared_payments();
+    /// Creates the invoice for its application. Money that has waited for the debt counts at once.
+    fn state_own_debt(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        begin: &Begin<'_>,
+    ) -> Result<(), Rejection> {
+        let submit = submission_of(begin.invoice, &begin.debt, Priority::default());
+        self.state_debt(invoice, &StateDebt::new(submit, Owner::Api))?;
+        invoice.change().extension.own_charges = Some(());
         Ok(())
     }
 
@@ -163,16 +132,29 @@ impl Ledger {
     fn answer_without_new_permission(
         &mut self,
         invoice: &mut InvoiceHandle,
-        begin: &BeginOwnCharge,
-        caller: OwnCaller,
-    ) -> Option<Reply> {
+        begin: &Begin<'_>,
+    ) -> Result<Option<Reply>, Rejection> {
         if invoice.is_repeated_by(begin)
             && let Some(permission) = self.own_permission(invoice)
         {
-            return Some(Reply::Permitted(Box::new(permission)));
+            return Ok(Some(self.grant_begin(invoice, begin, permission)));
         }
-        self.take_callers_terms(invoice, begin, caller);
-        // After an outage, the wall clock ends a key's life before the cluster time does.
+        self.take_callers_terms(invoice, begin);
+        self.review_if_key_has_expired(invoice);
+        if let Some(state) = self.refusal_of_caller(invoice, begin) {
+            let state = self.with_ticket(invoice, begin.caller, state);
+            return Ok(Some(self.refuse_begin(invoice, begin, state)));
+        }
+        if let Some(state) = self.refusal_of_provider(invoice, begin) {
+            return Ok(Some(self.refuse_begin(invoice, begin, state)));
+        }
+        self.check_own_lease(invoice, begin)?;
+        Ok(None)
+    }
+
+    /// Asks a person about an attempt in doubt that no caller can continue or look up any more. After
+    /// an outage, the wall clock ends a key's life before the cluster time does.
+    fn review_if_key_has_expired(&mut self, invoice: &mut InvoiceHandle) {
         let is_unanswered =
             |attempt: &Attempt| !self.may_continue(attempt) && !attempt.has_look_up();
         if invoice.status() == InvoiceStatus::InDoubt
@@ -180,27 +162,77 @@ impl Ledger {
         {
             self.put_in_review(invoice, ReviewReason::Unanswered);
         }
-        let can_continue = keys_honoured(&begin.times).is_some()
-            && invoice.unresolved_attempt().is_some_and(|attempt| {
-                attempt.has_setting_of(caller) && !self.awaits_look_up(attempt, caller)
-            });
-        let mut refusal = self
-            .own_refusal(invoice, begin.token(), can_continue)
-            .or_else(|| self.refusal_of_terms(invoice, begin));
-        if refusal.is_none() && self.look_up_unsent(invoice, begin, caller) {
-            refusal = self.own_refusal(invoice, FencingToken::NONE, false);
+    }
+
+    /// Returns why this caller may not charge the invoice now.
+    fn refusal_of_caller(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        begin: &Begin<'_>,
+    ) -> Option<OwnChargeState> {
+        let can_continue = self.can_send_key_again(invoice, begin);
+        if let Some(state) = self.own_refusal(invoice, begin.token(), can_continue) {
+            return Some(state);
         }
-        let refusal = self.with_ticket(invoice, caller, refusal?);
-        Some(invoice.reply_with(refusal))
+        if let Some(state) = self.refusal_of_terms(invoice, begin) {
+            return Some(state);
+        }
+        if self.look_up_unsent(invoice, begin) {
+            return self.own_refusal(invoice, FencingToken::NONE, false);
+        }
+        None
+    }
+
+    /// Whether this caller would send the key of the unresolved attempt, and need not look it up first.
+    fn can_send_key_again(&self, invoice: &Invoice, begin: &Begin<'_>) -> bool {
+        keys_honoured(&begin.times).is_some()
+            && invoice.unresolved_attempt().is_some_and(|attempt| {
+                attempt.has_setting_of(begin.caller) && !self.awaits_look_up(attempt, begin.caller)
+            })
+    }
+
+    /// Replies with a refusal, and uses up the request id.
+    fn refuse_begin(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        begin: &Begin<'_>,
+        state: OwnChargeState,
+    ) -> Reply {
+        self.use_up_request(begin.request);
+        self.note_answer_to_begin(invoice, begin, Some(&state));
+        invoice.reply_with(state)
+    }
+
+    fn grant_begin(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        begin: &Begin<'_>,
+        permission: OwnPermission,
+    ) -> Reply {
+        self.note_answer_to_begin(invoice, begin, None);
+        Reply::Permitted(Box::new(permission))
+    }
+
+    /// Returns the request for the caller's lease, unless it holds one already.
+    fn lease_request(&self, begin: &Begin<'_>) -> Result<Option<AcquireLease>, Rejection> {
+        let OwnLease::New { holder, ttl } = begin.lease else {
+            return Ok(None);
+        };
+        let requester = Requester::Implicit {
+            request: begin.request,
+            holder: holder.clone(),
+            ttl: ttl.unwrap_or(TtlMs::OWN_CHARGE.min(self.config.ttl_max)),
+        };
+        Ok(Some(AcquireLease {
+            invoice: begin.invoice.clone(),
+            requester,
+            wait: WaitMs::new(0)?,
+        }))
     }
 
     /// Refuses a send window that is over at once by one of the nodes' clocks, and another amount
     /// than is due.
-    fn refusal_of_terms(
-        &self,
-        invoice: &Invoice,
-        begin: &BeginOwnCharge,
-    ) -> Option<OwnChargeState> {
+    fn refusal_of_terms(&self, invoice: &Invoice, begin: &Begin<'_>) -> Option<OwnChargeState> {
         let apart_ms = self.wall_earliest().ms_until(self.wall_latest());
         let fixed = invoice.unresolved_attempt().map(Attempt::send_window_ms);
         if apart_ms >= fixed.unwrap_or(begin.times.send_window.get()) {
@@ -216,8 +248,7 @@ impl Ledger {
     fn permit(
         &mut self,
         invoice: &mut InvoiceHandle,
-        begin: &BeginOwnCharge,
-        caller: OwnCaller,
+        begin: &Begin<'_>,
     ) -> Result<Reply, Rejection> {
         let lease = self
             .lease_view(invoice)
@@ -234,18 +265,18 @@ impl Ledger {
         };
         if invoice.unresolved_attempt().is_some() {
             self.take_over(invoice, &charge)?;
-            invoice.change().slot.start_send_window(self.time());
-        } else if let Some(number) = self.kept_key(invoice, begin, caller) {
+            invoice.change().slot.start_send_window(self.lease_time());
+        } else if let Some(number) = self.kept_key(invoice, begin) {
             self.resume_unsent(invoice, number, lease.token)?;
-            invoice.change().slot.start_send_window(self.time());
-            self.take_callers_terms(invoice, begin, caller);
+            invoice.change().slot.start_send_window(self.lease_time());
+            self.take_callers_terms(invoice, begin);
         } else {
             self.open_attempt(invoice, &charge, begin.amount)?;
             invoice.give_to_application();
             if self.has(Addition::OwnPayments) {
                 let extension = invoice.attempt_extension();
-                *extension.sends_reference = caller.sends_reference.then_some(());
-                *extension.has_look_up = caller.has_look_up.then_some(());
+                *extension.sends_reference = begin.caller.sends_reference.then_some(());
+                *extension.has_look_up = begin.caller.has_look_up.then_some(());
                 *extension.began_at = Some(self.wall_earliest());
             }
         }
@@ -258,10 +289,10 @@ impl Ledger {
         let follows_holders = self.has(Addition::OwnPayments);
         let slot = &mut invoice.change().slot;
         slot.add_holder(holder, continued_until, follows_holders);
-        let permission = self.own_permission(invoice);
-        permission
-            .map(|permission| Reply::Permitted(Box::new(permission)))
-            .ok_or_else(|| self.held_by_other(invoice))
+        let permission = self
+            .own_permission(invoice)
+            .ok_or_else(|| self.held_by_other(invoice))?;
+        Ok(self.grant_begin(invoice, begin, permission))
     }
 
     /// Returns until when a further holder may be permitted: its send window and the time in flight
@@ -327,12 +358,12 @@ impl Invoice {
     }
 
     /// Whether this request repeats the Begin that has got the newest permission.
-    fn is_repeated_by(&self, begin: &BeginOwnCharge) -> bool {
+    fn is_repeated_by(&self, begin: &Begin<'_>) -> bool {
         let Some(attempt) = self.unresolved_attempt() else {
             return false;
         };
         attempt.own().is_some_and(|own| {
-            let is_same_caller = match &begin.lease {
+            let is_same_caller = match begin.lease {
                 OwnLease::New { holder, .. } => own.holders.last() == Some(holder),
                 OwnLease::Held(token) => *token == attempt.token,
             };

@@ -11,6 +11,7 @@ use crate::digest::{Tag, digest};
 use crate::entry::EntryKind;
 use crate::ids::{Evidence, InvoiceId, Reference};
 use crate::ledger::Ledger;
+use crate::ledger::collection::causes::Note;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::packed::unpack;
 use crate::ledger::record::state::{Invoice, Phase};
@@ -21,74 +22,81 @@ use crate::reply::{Reply, ReviewReason};
 use crate::rule;
 
 impl Ledger {
-    /// Applies the change, and replies with the invoice. All but a retry may come before the first
-    /// Begin. Refuses an invoice that workers may charge.
+    /// Applies an application's change, and replies with the invoice.
     pub(crate) fn change_own_invoice(
         &mut self,
         command: &ChangeOwnInvoice,
     ) -> Result<Reply, Rejection> {
-        let id = &command.invoice;
-        self.check_not_of_workers(id)?;
-        match &command.change {
-            OwnChange::Cancel { reason } => self.cancel_own(id, reason.clone())?,
-            OwnChange::Retry { id: retry } => self.retry_own(id, retry)?,
-            OwnChange::Transfer(entry) => self.record_own(id, entry, EntryKind::Transfer)?,
-            OwnChange::CreditNote(entry) => self.record_own(id, entry, EntryKind::CreditNote)?,
+        self.with_invoice_or_new(&command.invoice, |ledger, invoice| {
+            ledger.apply_change(invoice, &command.change)
+        })?;
+        // The sum to refund also depends on the customer's other invoices.
+        let mut invoice = self.take_or_blank(&command.invoice);
+        self.follow_change(&mut invoice);
+        let view = self.own_invoice_of(&invoice, self.sum_to_refund(&invoice));
+        self.give_back(invoice);
+        Ok(Reply::OwnInvoice(Box::new(view)))
+    }
+
+    /// Applies the change. All but a retry may come before the first Begin. Refuses an invoice that
+    /// workers may charge.
+    fn apply_change(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        change: &OwnChange,
+    ) -> Result<(), Rejection> {
+        invoice.check_is_own()?;
+        match change {
+            OwnChange::Cancel { reason } => self.cancel_own(invoice, reason.clone()),
+            OwnChange::Retry { id } => self.retry_own(invoice, id),
+            OwnChange::Transfer(entry) => self.record_own(invoice, entry, EntryKind::Transfer),
+            OwnChange::CreditNote(entry) => self.record_own(invoice, entry, EntryKind::CreditNote),
         }
-        Ok(self.with_existing_invoice(id, |ledger, invoice| {
-            if !invoice.has_own_charges() {
-                invoice.give_to_application();
-                ledger.await_next_call(invoice);
-            }
-            ledger.follow_version(invoice);
-            Reply::OwnInvoice(Box::new(ledger.own_invoice_of(invoice)))
-        }))
+    }
+
+    /// Makes a changed invoice an own one, and lets a waiting version count.
+    fn follow_change(&mut self, invoice: &mut InvoiceHandle) {
+        if !invoice.has_own_charges() {
+            invoice.give_to_application();
+            self.await_next_call(invoice);
+        }
+        self.follow_version(invoice);
     }
 
     /// Cancels the unpaid rest. During a charge, the cancellation counts when the attempt ends. After a
     /// person has reopened the invoice, it gives up nothing, so that the open sum is listed.
-    fn cancel_own(&mut self, id: &InvoiceId, reason: Option<Evidence>) -> Result<(), Rejection> {
-        let known = self.invoice(id);
-        if known.is_some_and(Invoice::is_cancelled) {
+    fn cancel_own(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        reason: Option<Evidence>,
+    ) -> Result<(), Rejection> {
+        if invoice.is_cancelled() {
             return Ok(());
         }
         // A withdrawal needs an open invoice, and then asks for the missing outcome again.
-        let awaits_outcome = known.is_some_and(|invoice| {
-            invoice.phase == Phase::Review(ReviewReason::Unanswered)
-                && invoice.unresolved_attempt().is_some()
-                && invoice.balance().due > 0
-        });
-        if awaits_outcome {
-            self.with_existing_invoice(id, |_, invoice| invoice.change().set_phase(Phase::Ready));
+        if invoice.phase == Phase::Review(ReviewReason::Unanswered)
+            && invoice.unresolved_attempt().is_some()
+            && invoice.balance().due > 0
+        {
+            invoice.change().set_phase(Phase::Ready);
         }
-        self.context.act.may_be_repeat = self.invoice(id).is_some_and(Invoice::was_reopened);
-        let invoice = id.clone();
-        let mut debt = CancelDebt::from(&CancelInvoice { invoice, reason });
+        self.context.act.may_be_repeat = invoice.was_reopened();
+        let mut debt = CancelDebt::from(&CancelInvoice {
+            invoice: invoice.id.clone(),
+            reason,
+        });
         debt.even_if_unknown = rule!(EarlyCancellationHolds);
-        self.cancel_debt(&debt).map(drop)
+        self.cancel_debt(invoice, &debt).map(drop)
     }
 
     /// Starts a new round of attempts, or ends the wait after a decline. Each id counts once, also if
     /// there is nothing to retry: its late repeat could otherwise charge returned money.
-    fn retry_own(&mut self, id: &InvoiceId, retry: &Reference) -> Result<(), Rejection> {
-        let is_failed = |invoice: &Invoice| invoice.phase == Phase::Failed;
-        let had_failed = self.invoice(id).is_some_and(is_failed);
-        self.on_invoice(id, retry, Self::retry_once)?;
-        if had_failed && !self.invoice(id).is_some_and(is_failed) {
-            self.note_retry(id);
-        }
-        Ok(())
-    }
-
-    fn retry_once(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        id: &Reference,
-    ) -> Result<Reply, Rejection> {
+    fn retry_own(&mut self, invoice: &mut InvoiceHandle, id: &Reference) -> Result<(), Rejection> {
+        invoice.check_is_invoice()?;
         let digest = digest(Tag::RetryId, id, &mut self.context.scratch) as u64;
         let known = invoice.extension.retry_ids.as_deref().unwrap_or_default();
         if known.contains(&digest) && rule!(RetryCountsOnce) {
-            return Ok(Reply::Done);
+            return Ok(());
         }
         if known.len() >= OWN_RETRIES_MAX {
             let bound = format!(
@@ -100,28 +108,31 @@ impl Ledger {
         let is_for_operator = invoice.asks_about_look_up()
             || invoice.check_news_recorded().is_err()
             || invoice.extension.grace_until > Some(self.scalars.now);
-        let is_open = matches!(invoice.phase, Phase::Ready | Phase::Failed);
-        if is_open && !invoice.may_be_charged() && !is_for_operator {
+        if invoice.is_open() && !invoice.may_be_charged() && !is_for_operator {
             let retry = RetryInvoice {
                 invoice: invoice.id.clone(),
                 reason: Evidence::new(&format!("its application has asked, for {id}")).ok(),
                 only_waiting: false,
             };
+            let had_failed = invoice.phase == Phase::Failed;
             self.retry(invoice, &retry)?;
+            if had_failed && invoice.phase != Phase::Failed && invoice.is_open_debt() {
+                self.store_note(invoice, Note::Retry);
+            }
         }
         let known = invoice.change().extension.retry_ids.get_or_insert_default();
         known.reserve_exact(1);
         known.push(digest);
-        Ok(Reply::Done)
+        Ok(())
     }
 
     fn record_own(
         &mut self,
-        id: &InvoiceId,
+        invoice: &mut InvoiceHandle,
         entry: &OwnEntry,
         kind: EntryKind,
     ) -> Result<(), Rejection> {
-        let mut record = RecordEntry::new(id, &entry.id, kind);
+        let mut record = RecordEntry::new(&invoice.id, &entry.id, kind);
         record.amount = Some(entry.amount);
         record.currency = Some(entry.currency);
         record.at = entry.at;
@@ -129,7 +140,7 @@ impl Ledger {
             owner: Some(Owner::Api),
             ..Awaited::default()
         };
-        self.record_early(&record, &awaited).map(drop)
+        self.record_early(invoice, &record, &awaited).map(drop)
     }
 
     /// Refuses an invoice in memory that workers charge, or may charge.
@@ -154,15 +165,15 @@ impl Ledger {
             return Err(Rejection::NotFound { invoice });
         };
         invoice.check_is_own()?;
-        Ok(self.own_invoice_of(&invoice))
+        Ok(self.own_invoice_of(&invoice, self.sum_to_refund(&invoice)))
     }
 
-    fn own_invoice_of(&self, invoice: &Invoice) -> OwnInvoiceView {
+    fn own_invoice_of(&self, invoice: &Invoice, to_refund: u64) -> OwnInvoiceView {
         let balance = invoice.balance();
-        let state = self.with_next_call(invoice, self.own_state(invoice, true));
+        let state = self.with_next_call(invoice, self.own_state(invoice, true), to_refund);
         let mut view = OwnInvoiceView::new(invoice.id.clone(), state);
         view.debt = invoice.debt();
-        view.version = invoice.extension.version.as_ref().map(|known| known.number);
+        view.version = invoice.highest_version();
         view.credited = balance.credited;
         view.paid = balance.paid;
         view.refunded = balance.refunded;

@@ -23,20 +23,18 @@ impl Ledger {
     /// Resolves a charge with the date that a person has found for its payment.
     pub(crate) fn resolve_on(
         &mut self,
+        invoice: &mut InvoiceHandle,
         resolve: &ResolveCharge,
         date: EntryDate,
     ) -> Result<Reply, Rejection> {
         self.context.act.at = Some(date.at);
         self.context.act.day = date.day;
-        let reply = self.resolve(resolve)?;
-        let Resolution::Charged(charged) = &resolve.verdict else {
-            return Ok(reply);
-        };
-        self.on_record(&resolve.invoice, &(), |ledger, invoice, ()| {
+        self.resolve(invoice, resolve)?;
+        if let Resolution::Charged(charged) = &resolve.verdict {
             let entry = invoice.entry_of(&charged.reference);
-            ledger.replace_date(invoice, &entry, date, TimeRange::at(date.at));
-            invoice.status_reply()
-        })
+            self.replace_date(invoice, &entry, date, TimeRange::at(date.at));
+        }
+        invoice.status_reply()
     }
 
     /// Gives the entry the date of this news, if that has one and the entry's own is assumed.

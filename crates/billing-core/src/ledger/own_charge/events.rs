@@ -182,7 +182,7 @@ impl Invoice {
             status: self.status(),
             is_own: self.check_is_own().is_ok(),
             debt: self.debt(),
-            version: self.extension.version.as_ref().map(|known| known.number),
+            version: self.highest_version(),
             balance,
             need: self.extension.announced,
             entries: lines

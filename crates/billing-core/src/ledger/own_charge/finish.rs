@@ -30,58 +30,48 @@ impl Ledger {
     /// attempt. Refuses the key of an attempt that a gate has begun.
     pub(crate) fn finish_own_charge(
         &mut self,
-        finish: &FinishOwnCharge,
-        has_ended: bool,
-    ) -> Result<Reply, Rejection> {
-        let id = &finish.key.invoice;
-        self.check_key(id, &finish.key)?;
-        let attempt = self
-            .invoice(id)
-            .and_then(|invoice| invoice.attempt(finish.key.number));
-        if attempt.is_some_and(|attempt| attempt.terms.is_some() && attempt.own().is_none()) {
-            return Err(invalid("key", "one that Begin has returned"));
-        }
-        let rule = |ledger: &mut Self, invoice: &mut InvoiceHandle, finish: &FinishOwnCharge| {
-            ledger.finish_attempt(invoice, finish, has_ended)
-        };
-        if matches!(finish.outcome, OwnOutcome::Charged(_)) {
-            self.on_invoice_or_new(id, finish, rule)
-        } else {
-            self.on_record(id, finish, rule)
-        }
-    }
-
-    fn finish_attempt(
-        &mut self,
         invoice: &mut InvoiceHandle,
         finish: &FinishOwnCharge,
         has_ended: bool,
     ) -> Result<Reply, Rejection> {
-        // A late copy of "unknown" must not contradict the look-up that has followed the first.
-        let is_late_copy = has_ended
-            && matches!(finish.outcome, OwnOutcome::Unknown { .. })
-            && invoice.attempt_of_holder(finish)?.is_running(finish.token) == Some(false);
+        self.check_key(&invoice.id, &finish.key)?;
+        invoice.check_not_begun_by_gate(&finish.key)?;
+        if !matches!(finish.outcome, OwnOutcome::Charged(_)) {
+            invoice.check_exists()?;
+        }
+        let is_late_copy = has_ended && invoice.is_late_copy_of_unknown(finish)?;
         if has_ended {
             self.note_function_ended(invoice, finish.key.number, finish.token);
         }
+        if !is_late_copy {
+            self.record_unless_repeated(invoice, finish)?;
+        }
+        if invoice.is_leased_to_sender(finish) {
+            self.end_lease_by_command(invoice);
+        }
+        Ok(self.own_reply(invoice))
+    }
+
+    /// Records the outcome, unless the invoice's last report was this one.
+    fn record_unless_repeated(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        finish: &FinishOwnCharge,
+    ) -> Result<(), Rejection> {
         let report = LastSettlement {
             token: finish.token,
             number: finish.key.number,
             outcome: digest(Tag::Outcome, &finish.outcome, &mut self.context.scratch),
         };
-        if invoice.last_settlement.as_deref() != Some(&report) && !is_late_copy {
-            self.record_own_outcome(invoice, finish)?;
-            // A repeat changes no PAID invoice, so most records need not keep the report.
-            if invoice.phase != Phase::Paid {
-                invoice.change().last_settlement = Some(Box::new(report));
-            }
+        if invoice.last_settlement.as_deref() == Some(&report) {
+            return Ok(());
         }
-        let attempt = invoice.attempt(finish.key.number);
-        let is_holder = attempt.is_some_and(|attempt| attempt.token == finish.token);
-        if is_holder && invoice.is_leased() && invoice.lease_token() == finish.token {
-            self.end_lease_by_command(invoice);
+        self.record_own_outcome(invoice, finish)?;
+        // A repeat changes no PAID invoice, so most records need not keep the report.
+        if invoice.phase != Phase::Paid {
+            invoice.change().last_settlement = Some(Box::new(report));
         }
-        Ok(self.own_reply(invoice))
+        Ok(())
     }
 
     fn record_own_outcome(
@@ -352,6 +342,31 @@ impl Ledger {
 }
 
 impl Invoice {
+    fn check_not_begun_by_gate(&self, key: &IdempotencyKey) -> Result<(), Rejection> {
+        let attempt = self.attempt(key.number);
+        if attempt.is_some_and(|attempt| attempt.terms.is_some() && attempt.own().is_none()) {
+            return Err(invalid("key", "one that Begin has returned"));
+        }
+        Ok(())
+    }
+
+    /// Whether a holder whose function has ended reports "unknown" once more. That copy must not
+    /// contradict the look-up that has followed the first report.
+    fn is_late_copy_of_unknown(&self, finish: &FinishOwnCharge) -> Result<bool, Rejection> {
+        if !matches!(finish.outcome, OwnOutcome::Unknown { .. }) {
+            return Ok(false);
+        }
+        Ok(self.attempt_of_holder(finish)?.is_running(finish.token) == Some(false))
+    }
+
+    /// Whether the sender still has the lease under which it has got its permission.
+    fn is_leased_to_sender(&self, finish: &FinishOwnCharge) -> bool {
+        let attempt = self.attempt(finish.key.number);
+        attempt.is_some_and(|attempt| attempt.token == finish.token)
+            && self.is_leased()
+            && self.lease_token() == finish.token
+    }
+
     /// Returns the own attempt with this key, whether or not it has ended.
     pub(super) fn own_attempt(&self, key: &IdempotencyKey) -> Result<&Attempt, Rejection> {
         self.attempt(key.number)

@@ -14,23 +14,27 @@ use crate::rule;
 impl Ledger {
     /// Reports "not sent" for the permission that the request has got, and replies with what Begin
     /// would answer now. Replies `Done` if the request has no such permission.
-    pub(crate) fn take_permission_back(&mut self, back: &GiveBack) -> Result<Reply, Rejection> {
+    pub(crate) fn take_permission_back(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        back: &GiveBack,
+    ) -> Result<Reply, Rejection> {
         self.use_up_request(back.request);
-        let finish = self.invoice(&back.invoice).and_then(|invoice| {
-            let attempt = invoice.unresolved_attempt()?;
-            Some(FinishOwnCharge {
-                token: attempt.token_of(back.request)?,
-                key: self.own_key(invoice, attempt.number),
-                outcome: OwnOutcome::NotSent {
-                    detail: Detail::new("the permission has not reached its caller").ok(),
-                    retry_in: RetryInMs::nearest(RETRY_IN_MS_MIN),
-                },
-            })
-        });
-        match finish {
-            Some(finish) => self.finish_own_charge(&finish, true),
-            None => Ok(Reply::Done),
-        }
+        let Some(attempt) = invoice.unresolved_attempt() else {
+            return Ok(Reply::Done);
+        };
+        let Some(token) = attempt.token_of(back.request) else {
+            return Ok(Reply::Done);
+        };
+        let finish = FinishOwnCharge {
+            token,
+            key: self.own_key(invoice, attempt.number),
+            outcome: OwnOutcome::NotSent {
+                detail: Detail::new("the permission has not reached its caller").ok(),
+                retry_in: RetryInMs::nearest(RETRY_IN_MS_MIN),
+            },
+        };
+        self.finish_own_charge(invoice, &finish, true)
     }
 
     /// Keeps a late copy of this Begin from opening an attempt that no client waits for. A request

@@ -2,12 +2,12 @@
 
 use billing_leases::{Attempt, Proof};
 
+use super::request::Begin;
 use super::tracked::{Report, Source, succeeded};
 use crate::audit::AuditEvent;
-use crate::command::{
-    AnswerLookUp, BeginOwnCharge, LookUpAnswer, OwnCaller, PaymentStatus, ResolveByExport,
-};
+use crate::command::{AnswerLookUp, LookUpAnswer, OwnCaller, PaymentStatus, ResolveByExport};
 use crate::digest::{Tag, digest};
+use crate::ids::Reference;
 use crate::ids::{ClusterTime, Detail, FencingToken, RetryInMs, WallTime};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
@@ -23,19 +23,14 @@ use crate::rule;
 impl Ledger {
     /// Lets the attempt whose outcome is missing take the caller's look-up, and its time in flight
     /// if that is longer.
-    pub(super) fn take_callers_terms(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        begin: &BeginOwnCharge,
-        caller: OwnCaller,
-    ) {
+    pub(super) fn take_callers_terms(&mut self, invoice: &mut InvoiceHandle, begin: &Begin<'_>) {
         let Some(attempt) = invoice.awaited_attempt() else {
             return;
         };
         let number = attempt.number;
-        let brings_look_up = attempt.can_be_looked_up_by(caller) && !attempt.has_look_up();
+        let brings_look_up = attempt.can_be_looked_up_by(begin.caller) && !attempt.has_look_up();
         let in_flight_ms = begin.times.in_flight.get();
-        let is_longer = caller.states_in_flight
+        let is_longer = begin.caller.states_in_flight
             && in_flight_ms > attempt.in_flight_ms()
             && rule!(LongerTimeInFlightHolds);
         if !brings_look_up && !is_longer {
@@ -91,80 +86,84 @@ impl Ledger {
 
     /// Records the answer of a look-up, and replies with what Begin would answer now. If the state
     /// has changed since the ticket, only a payment that is new to the ledger counts.
-    pub(crate) fn answer_look_up(&mut self, found: &AnswerLookUp) -> Result<Reply, Rejection> {
-        self.check_key(&found.key.invoice, &found.key)?;
-        self.on_record(&found.key.invoice, found, Self::record_answer)
+    pub(crate) fn answer_look_up(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        found: &AnswerLookUp,
+    ) -> Result<Reply, Rejection> {
+        self.check_key(&invoice.id, &found.key)?;
+        invoice.check_exists()?;
+        let attempt = invoice.own_attempt(&found.key)?;
+        let counts = self.is_ticket_current(invoice, attempt, found.ticket)
+            || invoice.is_new_payment(attempt, &found.answer);
+        if let LookUpAnswer::Failed { payment, failure } = &found.answer
+            && !invoice.is_pending(payment)
+        {
+            let report = invoice.report_of_look_up(found, payment);
+            self.keep_final_failure(invoice, report, failure);
+        }
+        if counts {
+            self.record_answer(invoice, found)?;
+        }
+        Ok(self.own_reply(invoice))
+    }
+
+    /// Whether the attempt and its payments are as they were when the caller was asked to look.
+    fn is_ticket_current(
+        &self,
+        invoice: &Invoice,
+        attempt: &Attempt,
+        ticket: LookUpTicket,
+    ) -> bool {
+        let is_current = invoice.ticket(attempt, ticket.asked_at) == ticket
+            && ticket.asked_at <= self.scalars.now;
+        is_current || !rule!(AnswerCountsForItsState)
     }
 
     fn record_answer(
         &mut self,
         invoice: &mut InvoiceHandle,
         found: &AnswerLookUp,
-    ) -> Result<Reply, Rejection> {
-        let attempt = invoice.own_attempt(&found.key)?;
-        let number = attempt.number;
-        let has_had_payment = attempt.has_had_payment();
+    ) -> Result<(), Rejection> {
+        let number = found.key.number;
         let asked_at = found.ticket.asked_at;
-        let is_current = (invoice.ticket(attempt, asked_at) == found.ticket
-            && asked_at <= self.scalars.now)
-            || !rule!(AnswerCountsForItsState);
-        let report = |invoice: &Invoice, payment| {
-            let attempt = invoice.attempt_of(payment).or(Some(number));
-            Report::new(payment, attempt, Source::LookUp(asked_at))
-        };
-        if let LookUpAnswer::Failed { payment, failure } = &found.answer
-            && !invoice.is_pending(payment)
-        {
-            let report = report(invoice, payment);
-            self.keep_final_failure(invoice, report, failure);
-        }
         match &found.answer {
-            LookUpAnswer::Charged(payment) => match &invoice.id_of(number, payment) {
-                Some(id) if !is_current && invoice.has_charge(&invoice.entry_of(id)) => {}
-                Some(id) => {
-                    let report = report(invoice, id);
-                    self.record_status(
-                        invoice,
-                        report,
-                        &succeeded(payment.amount, payment.currency),
-                    )?;
-                }
-                None if !is_current && has_had_payment => {}
-                None => {
+            LookUpAnswer::Charged(payment) => {
+                let Some(id) = invoice.id_of(number, payment) else {
                     let keyed = ReportedAttempt::resolved(number);
-                    self.record_attempts_payment(invoice, keyed, payment, None, None)?;
-                }
-            },
-            LookUpAnswer::Pending(pending)
-                if is_current || invoice.tracked(&pending.id).is_none() =>
-            {
-                let report = report(invoice, &pending.id);
-                let expected_in_ms = pending.expected_in_ms;
-                self.record_status(invoice, report, &PaymentStatus::Pending { expected_in_ms })?;
+                    return self.record_attempts_payment(invoice, keyed, payment, None, None);
+                };
+                let report = invoice.report_of_look_up(found, &id);
+                self.record_status(
+                    invoice,
+                    report,
+                    &succeeded(payment.amount, payment.currency),
+                )
             }
-            LookUpAnswer::Pending(_) => {}
-            LookUpAnswer::Failed { .. } | LookUpAnswer::NoPayment if !is_current => {}
+            LookUpAnswer::Pending(pending) => {
+                let report = invoice.report_of_look_up(found, &pending.id);
+                let expected_in_ms = pending.expected_in_ms;
+                self.record_status(invoice, report, &PaymentStatus::Pending { expected_in_ms })
+            }
             LookUpAnswer::Failed { payment, failure } if invoice.is_pending(payment) => {
                 // The search may show the payment of another attempt.
-                let report = Report::new(
-                    payment,
-                    invoice.attempt_of(payment),
-                    Source::LookUp(asked_at),
-                );
-                self.record_status(invoice, report, &PaymentStatus::Failed(failure.clone()))?;
+                let attempt = invoice.attempt_of(payment);
+                let report = Report::new(payment, attempt, Source::LookUp(asked_at));
+                self.record_status(invoice, report, &PaymentStatus::Failed(failure.clone()))
+            }
+            LookUpAnswer::Failed { .. } | LookUpAnswer::NoPayment
+                if !invoice.is_unresolved(Some(number)) =>
+            {
+                Ok(())
             }
             LookUpAnswer::Failed { .. } if !rule!(OtherFailureIsNoPayment) => {
-                if invoice.is_unresolved(Some(number)) {
-                    self.end_lost_attempt(invoice, asked_at);
-                }
+                self.end_lost_attempt(invoice, asked_at);
+                Ok(())
             }
             LookUpAnswer::Failed { .. } | LookUpAnswer::NoPayment => {
-                if invoice.is_unresolved(Some(number)) {
-                    self.record_no_payment(invoice, asked_at)?;
-                }
+                self.record_no_payment(invoice, asked_at)
             }
         }
-        Ok(self.own_reply(invoice))
     }
 
     /// Takes the word of a look-up that the unresolved attempt has no payment. That ends the attempt
@@ -248,17 +247,17 @@ impl Ledger {
     /// all of the attempt's time. The operator must confirm the stop of any holder that may run.
     pub(crate) fn resolve_by_export(
         &mut self,
+        invoice: &mut InvoiceHandle,
         export: &ResolveByExport,
     ) -> Result<Reply, Rejection> {
-        self.check_key(&export.key.invoice, &export.key)?;
-        self.on_record(&export.key.invoice, export, |ledger, invoice, export| {
-            let attempt = invoice.own_attempt(&export.key)?;
-            if attempt.is_unresolved() {
-                ledger.check_export_covers(invoice, attempt, export)?;
-                ledger.end_by_person(invoice, &export.evidence);
-            }
-            Ok(ledger.own_reply(invoice))
-        })
+        self.check_key(&invoice.id, &export.key)?;
+        invoice.check_exists()?;
+        let attempt = invoice.own_attempt(&export.key)?;
+        if attempt.is_unresolved() {
+            self.check_export_covers(invoice, attempt, export)?;
+            self.end_by_person(invoice, &export.evidence);
+        }
+        Ok(self.own_reply(invoice))
     }
 
     fn check_export_covers(
@@ -298,6 +297,25 @@ impl Ledger {
 }
 
 impl Invoice {
+    /// Whether the look-up has found a payment that the ledger does not know.
+    fn is_new_payment(&self, attempt: &Attempt, answer: &LookUpAnswer) -> bool {
+        match answer {
+            LookUpAnswer::Charged(payment) => match self.id_of(attempt.number, payment) {
+                Some(id) => !self.has_charge(&self.entry_of(&id)),
+                None => !attempt.has_had_payment(),
+            },
+            LookUpAnswer::Pending(pending) => self.tracked(&pending.id).is_none(),
+            LookUpAnswer::Failed { .. } | LookUpAnswer::NoPayment => false,
+        }
+    }
+
+    /// Builds the report about a payment that a look-up has found. The payment stays with the
+    /// attempt that has named it before.
+    fn report_of_look_up<'a>(&self, found: &AnswerLookUp, payment: &'a Reference) -> Report<'a> {
+        let attempt = self.attempt_of(payment).or(Some(found.key.number));
+        Report::new(payment, attempt, Source::LookUp(found.ticket.asked_at))
+    }
+
     /// Whether look-ups have ended so many attempts in a row that a person must search the provider.
     /// The customer may have paid each of them, so no attempt begins before that person's answer.
     pub(crate) fn asks_about_look_up(&self) -> bool {

@@ -52,6 +52,7 @@ mod outages;
 mod payment;
 mod pending;
 mod reopen;
+pub(super) mod request;
 mod reversals;
 mod second_ids;
 mod shared_ids;

@@ -12,6 +12,7 @@ use crate::journal::Doubt;
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::invoice_handle::not_found;
 use crate::ledger::record::state::Invoice;
 use crate::limits::{DAY_MS, REFERENCES_TRIED};
 use crate::own_payment::UnrecordedNews;
@@ -27,35 +28,30 @@ impl Ledger {
     /// workers charge. `day` is set if the provider shows only a day.
     pub(crate) fn report_payment(
         &mut self,
+        invoice: &mut InvoiceHandle,
         news: &ReportPayment,
         day: Option<TimeRange>,
     ) -> Result<Reply, Rejection> {
+        invoice.check_not_for_workers()?;
+        let is_by_gate = |attempt: &Attempt| attempt.terms.is_some() && attempt.own().is_none();
+        if !invoice.has_own_charges() && invoice.slot.attempts().iter().any(is_by_gate) {
+            let bound = "that of an invoice which no worker has charged";
+            return Err(invalid("invoice_id", bound));
+        }
         let is_success = matches!(news.status, PaymentStatus::Succeeded { .. });
-        let known = self.invoice(&news.invoice);
-        if let Some(invoice) = known {
-            invoice.check_not_for_workers()?;
-            let is_by_gate = |attempt: &Attempt| attempt.terms.is_some() && attempt.own().is_none();
-            if !invoice.has_own_charges() && invoice.slot.attempts().iter().any(is_by_gate) {
-                let bound = "that of an invoice which no worker has charged";
-                return Err(invalid("invoice_id", bound));
-            }
-        }
-        let is_early = known.is_none_or(|invoice| invoice.submission.is_none());
+        let is_early = invoice.submission.is_none();
         if is_early && !is_success && !self.has(Addition::LaterNews) {
-            let invoice = news.invoice.clone();
-            return Err(Rejection::NotFound { invoice });
+            return Err(not_found(&invoice.id));
         }
-        self.on_invoice_or_new(&news.invoice, news, |ledger, invoice, news| {
-            let waits = is_early && ledger.has(Addition::LaterNews);
-            match waits.then(|| ledger.named_attempt(invoice, news)) {
-                // The success of an attempt that a restore has lost is money to show at once.
-                Some(named) if named.is_none() || !is_success => {
-                    ledger.keep_early_news(invoice, news, day, named)?;
-                }
-                Some(_) | None => ledger.record_news(invoice, news, day)?,
+        let waits = is_early && self.has(Addition::LaterNews);
+        match waits.then(|| self.named_attempt(invoice, news)) {
+            // The success of an attempt that a restore has lost is money to show at once.
+            Some(named) if named.is_none() || !is_success => {
+                self.keep_early_news(invoice, news, day, named)?;
             }
-            Ok(ledger.own_reply(invoice))
-        })
+            Some(_) | None => self.record_news(invoice, news, day)?,
+        }
+        Ok(self.own_reply(invoice))
     }
 
     /// Records the news. If that is about money that has gone back, and the ledger cannot record it,

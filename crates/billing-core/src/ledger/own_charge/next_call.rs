@@ -31,7 +31,9 @@ impl Ledger {
             other => other.invoices_read().next(),
         };
         Reply::OwnChargeState(match id.and_then(|id| self.invoice(id)) {
-            Some(invoice) => Box::new(self.with_next_call(invoice, *state)),
+            Some(invoice) => {
+                Box::new(self.with_next_call(invoice, *state, self.sum_to_refund(invoice)))
+            }
             None => state,
         })
     }
@@ -41,13 +43,14 @@ impl Ledger {
         &self,
         invoice: &Invoice,
         state: OwnChargeState,
+        to_refund: u64,
     ) -> OwnChargeState {
         match state {
             state if !self.has(Addition::NextCalls) => state,
             // A node turns this one into an error, whose details have the inner state.
             OwnChargeState::OtherDebt { why, state } => OwnChargeState::OtherDebt {
                 why,
-                state: Box::new(self.with_next_call(invoice, *state)),
+                state: Box::new(self.with_next_call(invoice, *state, to_refund)),
             },
             state => OwnChargeState::WithNextCall {
                 call_again_in_ms: self.wait_for(invoice, &state).map(|wait_ms| {
@@ -55,7 +58,7 @@ impl Ledger {
                     self.within_key_life(invoice, wait_ms)
                 }),
                 needs_person: self.needs_person(invoice),
-                to_refund: self.sum_to_refund(invoice),
+                to_refund,
                 state: Box::new(state),
             },
         }

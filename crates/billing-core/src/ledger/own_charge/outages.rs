@@ -3,28 +3,35 @@
 
 use billing_leases::Attempt;
 
+use super::request::Begin;
 use crate::collection::UnpaidCause;
-use crate::command::{Admission, BeginAtProvider, BeginOwnCharge};
+use crate::command::{Admission, BeginOwnCharge};
 use crate::ledger::Ledger;
+use crate::ledger::record::state::Invoice;
 use crate::own_charge::OwnChargeState;
 use crate::providers::Candidate;
-use crate::rejection::Rejection;
-use crate::reply::Reply;
 
 impl Ledger {
-    pub(crate) fn begin_at_provider(
-        &mut self,
-        named: &BeginAtProvider,
-    ) -> Result<Reply, Rejection> {
-        let pause = match (self.check_not_paused(&named.provider), named.admission) {
-            (Err(why), _) => Some(OwnChargeState::Paused(why)),
-            (Ok(()), Admission::Withheld { wait_ms }) => Some(OwnChargeState::Withheld {
-                provider: named.provider.clone(),
-                wait_ms,
-            }),
-            (Ok(()), Admission::Open | Admission::Probe) => None,
-        };
-        self.begin_own_charge(&named.attempt.begin, named.attempt.caller, pause)
+    /// Returns the pause or the outage of the caller's provider. An outage lets an open attempt
+    /// continue, because that risks no further invoice.
+    pub(super) fn refusal_of_provider(
+        &self,
+        invoice: &Invoice,
+        begin: &Begin<'_>,
+    ) -> Option<OwnChargeState> {
+        let (provider, admission) = begin.provider?;
+        if let Err(why) = self.check_not_paused(provider) {
+            return Some(OwnChargeState::Paused(why));
+        }
+        match admission {
+            Admission::Withheld { wait_ms } if invoice.unresolved_attempt().is_none() => {
+                Some(OwnChargeState::Withheld {
+                    provider: provider.clone(),
+                    wait_ms,
+                })
+            }
+            Admission::Withheld { .. } | Admission::Open | Admission::Probe => None,
+        }
     }
 
     /// Tells the leader whether this Begin can be a probe. None: it would open no attempt. A wrong

@@ -24,7 +24,10 @@ impl Ledger {
     /// Notes that the audit records from the index `first` on have an own payment.
     pub(super) fn note_unchecked_from(&mut self, first: u64) {
         let last = self.audit.last_index();
-        let first = self.unchecked_payments().map_or(first, |known| known.first);
+        let first = self
+            .extension
+            .unchecked_payments
+            .map_or(first, |known| known.first);
         self.extension.unchecked_payments = Some(UncheckedPayments { first, last });
     }
 
@@ -53,7 +56,10 @@ impl Ledger {
 
     /// Records that the leader has checked the payments up to the audit record with this index.
     pub(crate) fn note_payments_checked(&mut self, index: u64) -> Reply {
-        let left = self.unchecked_payments().filter(|known| known.last > index);
+        let left = self
+            .extension
+            .unchecked_payments
+            .filter(|known| known.last > index);
         self.extension.unchecked_payments = left.map(|known| UncheckedPayments {
             first: known.first.max(index + 1),
             ..known

@@ -1,7 +1,7 @@
 //! Says why an application may not charge an invoice now, and which invoices and attempts are its
 //! own.
 
-use billing_leases::{Attempt, Host};
+use billing_leases::Attempt;
 
 use crate::audit::AuditEvent;
 use crate::debt::Owner;
@@ -136,7 +136,8 @@ impl Ledger {
     /// Refuses own charges during a pause, and after a restore until they are allowed.
     pub(crate) fn check_own_charges_allowed(&self) -> Result<(), Rejection> {
         self.check_charges_allowed()?;
-        self.settings().check_grants_allowed(self.scalars.now)?;
+        self.lease_settings()
+            .check_grants_allowed(self.scalars.now)?;
         self.check_not_paused(&ProviderId::new(MANUAL)?)
     }
 

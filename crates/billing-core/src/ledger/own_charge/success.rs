@@ -30,58 +30,80 @@ impl Ledger {
         doubt: Option<Doubt>,
     ) -> Result<(), Rejection> {
         let id = report.payment;
-        let is_pending = invoice.is_pending(id);
-        let has_former_payer = invoice.has_former_payer(report.attempt);
+        let was_pending = invoice.is_pending(id);
+        let payment = OwnPayment {
+            id: Some(id.clone()),
+            amount,
+            currency,
+        };
         let doubt = doubt
-            .or(report.is_foreign.then_some(Doubt::ForeignReference))
-            .or(has_former_payer.then_some(Doubt::FormerPayer))
+            .or_else(|| invoice.doubt_about_origin(&report))
             .map(|doubt| self.stored_doubt(doubt));
-        // A payment that was pending after the end of its attempt contradicts nothing.
-        let is_second = |number| self.asks_about_second_id(invoice, number);
-        let has_outlived = is_pending
-            && !invoice.is_unresolved(report.attempt)
-            && !(report.attempt.is_some_and(is_second)
-                && invoice.unnamed_payment_of(report.attempt).is_none());
-        if let Some(number) = report.attempt.filter(|_| !has_outlived) {
-            let payment = OwnPayment {
-                id: Some(id.clone()),
-                amount,
-                currency,
-            };
-            let keyed = ReportedAttempt::resolved(number);
-            self.record_attempts_payment(invoice, keyed, &payment, report.at, doubt)?;
-        } else {
-            let (implied, is_guess) = invoice.amount_asked(report.attempt);
-            let mut record = RecordEntry::new(&invoice.id, id, EntryKind::Payment);
-            record.amount = amount.or(implied);
-            record.currency = currency;
-            record.at = report.at;
-            let guess = (amount.is_none() && is_guess).then_some(Doubt::OtherSum);
-            let doubt = self.doubt_with_guess(invoice, implied, guess, doubt);
-            let mut posting = self.posting(&record);
-            // The payment is from before billingd, and must not count in the month of its refund.
-            let is_old = report.is_implied && !invoice.has_had_own_attempt();
-            posting
-                .date
-                .take_if(|_| is_old && self.has(Addition::LaterNews));
-            self.record_doubted_money_in(invoice, posting, None, doubt)?;
-            // This payment may be the one that the attempt's holder has reported without an id, so
-            // that 80 would count as 160.
-            if self.has(Addition::UnnamedPayments)
-                && let Some(unnamed) = invoice.unnamed_payment_of(report.attempt)
-            {
-                self.question_payment(invoice, unnamed, Doubt::MayHaveOtherId);
+        match self.attempt_with_this_outcome(invoice, &report) {
+            Some(number) => {
+                let keyed = ReportedAttempt::resolved(number);
+                self.record_attempts_payment(invoice, keyed, &payment, report.at, doubt)?;
             }
-            if !report.is_implied {
-                self.doubt_twin_of_returned(invoice, id, report.at);
-            }
+            None => self.record_unclaimed_payment(invoice, report, &payment, doubt)?,
         }
         // A payment that has taken days is most likely a debit, which its bank can return.
-        if is_pending && invoice.has_one_sum() {
+        if was_pending && invoice.has_one_sum() {
             let payment = invoice.entry_of(id);
             self.append_fact(invoice, FactKind::Debit { payment });
         }
         invoice.change().end_pending(id, report.at);
+        Ok(())
+    }
+
+    /// Returns the attempt whose outcome this success is. A payment that has stayed pending after the
+    /// end of its attempt is no outcome of it, and so contradicts nothing. Such a payment may still be
+    /// a second id of that attempt's named payment.
+    fn attempt_with_this_outcome(
+        &self,
+        invoice: &Invoice,
+        report: &Report<'_>,
+    ) -> Option<AttemptNumber> {
+        let number = report.attempt?;
+        if !invoice.is_pending(report.payment) || invoice.is_unresolved(Some(number)) {
+            return Some(number);
+        }
+        if invoice.unnamed_payment_of(Some(number)).is_some() {
+            return None;
+        }
+        self.asks_about_second_id(invoice, number).then_some(number)
+    }
+
+    /// Records a payment that is the outcome of no attempt, and asks whether it is a known one.
+    fn record_unclaimed_payment(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        report: Report<'_>,
+        payment: &OwnPayment,
+        doubt: Option<Doubt>,
+    ) -> Result<(), Rejection> {
+        let (implied, is_guess) = invoice.amount_asked(report.attempt);
+        let guess = (payment.amount.is_none() && is_guess).then_some(Doubt::OtherSum);
+        let doubt = self.doubt_with_guess(invoice, implied, guess, doubt);
+        let mut record = RecordEntry::new(&invoice.id, report.payment, EntryKind::Payment);
+        record.amount = payment.amount.or(implied);
+        record.currency = payment.currency;
+        record.at = report.at;
+        let mut posting = self.posting(&record);
+        // A payment from before billingd must not count in the month of its refund.
+        if report.is_implied && !invoice.has_had_own_attempt() && self.has(Addition::LaterNews) {
+            posting.date = None;
+        }
+        self.record_doubted_money_in(invoice, posting, None, doubt)?;
+        // This payment may be the one that the attempt's holder has reported without an id, so that
+        // 80 would count as 160.
+        if self.has(Addition::UnnamedPayments)
+            && let Some(unnamed) = invoice.unnamed_payment_of(report.attempt)
+        {
+            self.question_payment(invoice, unnamed, Doubt::MayHaveOtherId);
+        }
+        if !report.is_implied {
+            self.doubt_twin_of_returned(invoice, report.payment, report.at);
+        }
         Ok(())
     }
 
@@ -279,6 +301,15 @@ impl Ledger {
 }
 
 impl Invoice {
+    /// Returns why the reported payment may not belong to this debt.
+    fn doubt_about_origin(&self, report: &Report<'_>) -> Option<Doubt> {
+        if report.is_foreign {
+            return Some(Doubt::ForeignReference);
+        }
+        self.has_former_payer(report.attempt)
+            .then_some(Doubt::FormerPayer)
+    }
+
     /// Returns the amount of a payment whose news names none, and whether that is a guess. It is the
     /// amount of the payment's attempt, or else that of all attempts. None: the amount due, which is
     /// a guess if other money or a credit note has lowered it. With versions, an attempt that a

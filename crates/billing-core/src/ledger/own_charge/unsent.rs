@@ -5,8 +5,8 @@
 
 use billing_leases::{Attempt, Proof};
 
+use super::request::Begin;
 use crate::audit::AuditEvent;
-use crate::command::{BeginOwnCharge, OwnCaller};
 use crate::ids::{AttemptNumber, ClusterTime, Detail, FencingToken};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
@@ -35,19 +35,14 @@ impl Ledger {
     }
 
     /// Returns the number of the unsent attempt, if this caller can send its key.
-    pub(super) fn kept_key(
-        &self,
-        invoice: &Invoice,
-        begin: &BeginOwnCharge,
-        caller: OwnCaller,
-    ) -> Option<AttemptNumber> {
+    pub(super) fn kept_key(&self, invoice: &Invoice, begin: &Begin<'_>) -> Option<AttemptNumber> {
         let attempt = self.unsent_attempt(invoice)?;
         let is_same = attempt.decline.is_none()
             && attempt.extension.has_former_payer.is_none()
             && begin.times.keys_honoured.is_some()
-            && attempt.has_setting_of(caller)
+            && attempt.has_setting_of(begin.caller)
             && invoice.amount_of_attempt(attempt) == Some(begin.amount);
-        let is_in_time = !caller.states_in_flight
+        let is_in_time = !begin.caller.states_in_flight
             || self.is_key_honoured_after(attempt, begin.times.in_flight.get());
         (is_same && is_in_time && self.is_key_honoured(attempt)).then_some(attempt.number)
     }
@@ -71,13 +66,12 @@ impl Ledger {
     pub(super) fn look_up_unsent(
         &mut self,
         invoice: &mut InvoiceHandle,
-        begin: &BeginOwnCharge,
-        caller: OwnCaller,
+        begin: &Begin<'_>,
     ) -> bool {
         let Some(attempt) = self.unsent_attempt(invoice) else {
             return false;
         };
-        if !attempt.can_be_looked_up_by(caller) || self.kept_key(invoice, begin, caller).is_some() {
+        if !attempt.can_be_looked_up_by(begin.caller) || self.kept_key(invoice, begin).is_some() {
             return false;
         }
         let number = attempt.number;

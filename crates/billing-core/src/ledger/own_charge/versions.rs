@@ -1,7 +1,8 @@
 //! Lets a higher version of an invoice correct its debt, and compares the debt of a Begin with the
 //! recorded one. See docs/internals/own-invoices.md.
 
-use crate::command::{BeginOwnCharge, StateDebt, SubmitInvoice};
+use super::request::Begin;
+use crate::command::{StateDebt, SubmitInvoice};
 use crate::debt::Owner;
 use crate::ids::{FencingToken, InvoiceId, Priority};
 use crate::journal::Origin;
@@ -15,26 +16,27 @@ use crate::reply::Reply;
 use crate::rule;
 
 impl Ledger {
-    /// Stores the version of a Begin if it is the highest so far, and corrects the debt if that is
-    /// possible now.
-    pub(super) fn raise_version(&mut self, begin: &BeginOwnCharge, number: u64) {
-        self.with_existing_invoice(&begin.invoice, |ledger, invoice| {
-            let debt = debt_of(begin);
-            ledger.convert_for_version(invoice, &debt);
-            let next_debt = Some(debt);
-            let is_accepted = invoice
-                .extension
-                .version
-                .as_deref()
-                .is_some_and(|known| known.is_accepted && known.next_debt == next_debt);
-            invoice.change().extension.version = Some(Box::new(OwnVersion {
-                number,
-                next_debt,
-                is_accepted,
-            }));
-            ledger.follow_version(invoice);
-        });
-        self.follow_shared_payments();
+    /// Stores a new version, which must not be outdated, and corrects the debt if that is possible now.
+    pub(super) fn raise_version(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        debt: &OwnDebt,
+        number: u64,
+    ) {
+        if invoice.highest_version() == Some(number) {
+            return;
+        }
+        self.convert_for_version(invoice, debt);
+        let next_debt = Some(debt.clone());
+        let known = invoice.extension.version.as_deref();
+        let is_accepted =
+            known.is_some_and(|known| known.is_accepted && known.next_debt == next_debt);
+        invoice.change().extension.version = Some(Box::new(OwnVersion {
+            number,
+            next_debt,
+            is_accepted,
+        }));
+        self.follow_version(invoice);
     }
 
     /// Follows the versions of the invoices that the current command has changed. An operator's
@@ -111,17 +113,17 @@ impl Ledger {
         }
     }
 
-    /// Refuses a Begin whose debt differs from `expected`, and names the way to correct it. The reply
-    /// has the invoice's state, so that the error hides no payment and no key.
-    pub(super) fn refuse_other_debt(
+    /// Returns the refusal of a Begin whose debt differs from `expected`, with the way to correct it.
+    /// It has the invoice's state, so that the error hides no payment and no key.
+    pub(super) fn other_debt_state(
         &self,
         invoice: &Invoice,
         expected: &OwnDebt,
-        begin: &BeginOwnCharge,
-    ) -> Result<Reply, Rejection> {
-        let (field, recorded) = if expected.total != begin.total {
+        stated: &OwnDebt,
+    ) -> Result<OwnChargeState, Rejection> {
+        let (field, recorded) = if expected.total != stated.total {
             ("total_minor", expected.total.to_string())
-        } else if expected.currency != begin.currency {
+        } else if expected.currency != stated.currency {
             ("currency", expected.currency.to_string())
         } else {
             ("customer_id", expected.customer.to_string())
@@ -141,10 +143,10 @@ impl Ledger {
             }
             _ => {}
         }
-        Ok(Reply::OwnChargeState(Box::new(OwnChargeState::OtherDebt {
+        Ok(OwnChargeState::OtherDebt {
             why: invalid(field, bound),
             state: Box::new(invoice.with_total(state)),
-        })))
+        })
     }
 }
 
@@ -173,10 +175,12 @@ pub(crate) fn way_without_version(field: &str) -> &'static str {
 
 /// How the debt of a Begin stands to the invoice.
 pub(super) enum Standing {
+    /// The invoice has no debt yet.
+    New,
     /// It is the debt of the highest version, or the recorded one.
     Current,
     /// Its version is the highest so far.
-    Higher(u64),
+    Higher,
     /// A Begin has stated this higher version.
     Outdated(u64),
     /// It should be this debt.
@@ -200,33 +204,36 @@ impl Invoice {
 
     /// Compares a Begin with the recorded debt. Only an invoice of the application is corrected,
     /// because another system may use the same id for another debt.
-    pub(super) fn standing_of(
-        &self,
-        recorded: OwnDebt,
-        begin: &BeginOwnCharge,
-        version: Option<u64>,
-    ) -> Standing {
-        let highest = self.extension.version.as_ref().map(|known| known.number);
-        let expected = match (version, highest) {
+    pub(super) fn standing_of(&self, begin: &Begin<'_>) -> Standing {
+        let Some(recorded) = self.debt() else {
+            return Standing::New;
+        };
+        let highest = self.highest_version();
+        let expected = match (begin.caller.version, highest) {
             (Some(version), Some(highest))
                 if version < highest && rule!(LowerVersionIsOutdated) =>
             {
                 return Standing::Outdated(highest);
             }
             (Some(version), _) if Some(version) != highest => {
-                if self.has_own_charges() || debt_of(begin) == recorded {
-                    return Standing::Higher(version);
+                if self.has_own_charges() || begin.debt == recorded {
+                    return Standing::Higher;
                 }
                 recorded
             }
             (Some(_), _) => self.next_debt().cloned().unwrap_or(recorded),
             (None, _) => recorded,
         };
-        if debt_of(begin) == expected {
+        if begin.debt == expected {
             Standing::Current
         } else {
             Standing::Other(expected)
         }
+    }
+
+    /// Returns the highest version that a Begin has stated.
+    pub(crate) fn highest_version(&self) -> Option<u64> {
+        self.extension.version.as_ref().map(|known| known.number)
     }
 
     /// Whether an attempt or a pending payment may still take money.
@@ -328,7 +335,7 @@ impl InvoiceHandle {
 }
 
 /// Builds the statement of a version.
-fn submission_of(id: &InvoiceId, debt: &OwnDebt, priority: Priority) -> SubmitInvoice {
+pub(super) fn submission_of(id: &InvoiceId, debt: &OwnDebt, priority: Priority) -> SubmitInvoice {
     SubmitInvoice {
         invoice: id.clone(),
         customer: debt.customer.clone(),
@@ -336,13 +343,5 @@ fn submission_of(id: &InvoiceId, debt: &OwnDebt, priority: Priority) -> SubmitIn
         currency: debt.currency,
         due_at: None,
         priority,
-    }
-}
-
-fn debt_of(begin: &BeginOwnCharge) -> OwnDebt {
-    OwnDebt {
-        customer: begin.customer.clone(),
-        total: begin.total,
-        currency: begin.currency,
     }
 }

@@ -28,6 +28,8 @@ pub struct InvoiceHandle {
     invoice: Arc<Invoice>,
     /// Set at the first change.
     changed: Option<KeysBefore>,
+    /// The id has no record, and the rule has not changed the empty one that stands in for it.
+    is_blank: bool,
 }
 
 /// What the indexes have of an invoice that a rule changes. The handle keeps it, because a rule may
@@ -57,7 +59,30 @@ impl InvoiceHandle {
             listing: invoice.indexed_listing(),
         });
         invoice.is_changing = true;
+        self.is_blank = false;
         invoice
+    }
+
+    /// Whether the id has no record, unless the rule goes on to change this empty one.
+    pub(crate) fn is_blank(&self) -> bool {
+        self.is_blank
+    }
+
+    /// Refuses an unknown id with `NotFound`.
+    pub(crate) fn check_exists(&self) -> Result<(), Rejection> {
+        if self.is_blank {
+            return Err(not_found(&self.id));
+        }
+        Ok(())
+    }
+
+    /// Refuses an unknown id, and one that is only leased, with `NotFound`. An id with a reported
+    /// charge, or one that waits for its debt, counts as an invoice.
+    pub(crate) fn check_is_invoice(&self) -> Result<(), Rejection> {
+        if self.submission.is_none() && self.phase == Phase::Ready && !self.awaits_debt() {
+            return Err(not_found(&self.id));
+        }
+        Ok(())
     }
 
     /// Returns the ledger's fields of the unresolved attempt for a change.
@@ -79,9 +104,9 @@ impl InvoiceHandle {
     }
 }
 
-fn not_found(id: &InvoiceId) -> Result<Reply, Rejection> {
+pub(crate) fn not_found(id: &InvoiceId) -> Rejection {
     let invoice = id.clone();
-    Err(Rejection::NotFound { invoice })
+    Rejection::NotFound { invoice }
 }
 
 impl Ledger {
@@ -94,29 +119,24 @@ impl Ledger {
         rule: impl FnOnce(&mut Self, &mut InvoiceHandle, &C) -> Result<Reply, Rejection>,
     ) -> Result<Reply, Rejection> {
         self.with_invoice(id, |ledger, invoice| rule(ledger, invoice, command))
-            .unwrap_or_else(|| not_found(id))
+            .unwrap_or_else(|| Err(not_found(id)))
     }
 
-    /// Runs `rule` on an invoice. Refuses an unknown id, and one that is only leased, with
-    /// `NotFound`. An id with a reported charge, or one that waits for its debt, counts as an
-    /// invoice.
+    /// Runs `rule` on an invoice. Refuses what [`InvoiceHandle::check_is_invoice`] refuses.
     pub(crate) fn on_invoice<C>(
         &mut self,
         id: &InvoiceId,
         command: &C,
         rule: impl FnOnce(&mut Self, &mut InvoiceHandle, &C) -> Result<Reply, Rejection>,
     ) -> Result<Reply, Rejection> {
-        let result = self.with_invoice(id, |ledger, invoice| {
-            let is_invoice = invoice.submission.is_some()
-                || invoice.phase != Phase::Ready
-                || invoice.awaits_debt();
-            is_invoice.then(|| rule(ledger, invoice, command))
-        });
-        result.flatten().unwrap_or_else(|| not_found(id))
+        self.on_record(id, command, |ledger, invoice, command| {
+            invoice.check_is_invoice()?;
+            rule(ledger, invoice, command)
+        })
     }
 
-    /// Runs `rule` on an invoice, and creates the record if it is missing. The rule must not refuse
-    /// the command for a new record, because the empty record would stay.
+    /// Runs `rule` on an invoice, or on an empty record for an unknown id. The ledger keeps that
+    /// record only if the rule changes it.
     pub(crate) fn on_invoice_or_new<C>(
         &mut self,
         id: &InvoiceId,
@@ -133,9 +153,10 @@ impl Ledger {
         id: &InvoiceId,
         rule: impl FnOnce(&mut Self, &mut InvoiceHandle) -> T,
     ) -> Option<T> {
-        let invoice = self.invoices.remove(id)?;
-        let changed = None;
-        Some(self.run_on(InvoiceHandle { invoice, changed }, rule))
+        let mut invoice = self.take(id)?;
+        let result = rule(self, &mut invoice);
+        self.give_back(invoice);
+        Some(result)
     }
 
     /// Runs `rule` on a record that must exist, because its id comes from a session, a queue or an
@@ -152,34 +173,45 @@ impl Ledger {
             .unwrap_or_else(|| panic!("the ledger lists {id}, and has no record of it"))
     }
 
-    /// Runs `rule` on a record, and creates the record if it is missing. The rule must then put
-    /// something into it.
+    /// Like [`Ledger::on_invoice_or_new`], for a rule with any result.
     pub(crate) fn with_invoice_or_new<T>(
         &mut self,
         id: &InvoiceId,
         rule: impl FnOnce(&mut Self, &mut InvoiceHandle) -> T,
     ) -> T {
-        let known = self.invoices.remove(id);
-        let changed = known.is_none().then(KeysBefore::default);
-        let invoice = known.unwrap_or_else(|| Arc::new(Invoice::new(id.clone())));
-        self.run_on(InvoiceHandle { invoice, changed }, rule)
+        let mut invoice = self.take_or_blank(id);
+        let result = rule(self, &mut invoice);
+        self.give_back(invoice);
+        result
     }
 
-    fn run_on<T>(
-        &mut self,
-        mut taken: InvoiceHandle,
-        rule: impl FnOnce(&mut Self, &mut InvoiceHandle) -> T,
-    ) -> T {
-        self.keep_invoice_before(&taken.invoice);
-        let result = rule(self, &mut taken);
-        self.note_if_newly_own(&taken);
-        self.give_back(taken);
-        result
+    /// Takes a record out of the table. The caller must give it back.
+    fn take(&mut self, id: &InvoiceId) -> Option<InvoiceHandle> {
+        let invoice = self.invoices.remove(id)?;
+        self.keep_invoice_before(&invoice);
+        Some(InvoiceHandle {
+            invoice,
+            changed: None,
+            is_blank: false,
+        })
+    }
+
+    /// Like [`Ledger::take`], with an empty record for an unknown id.
+    pub(crate) fn take_or_blank(&mut self, id: &InvoiceId) -> InvoiceHandle {
+        self.take(id).unwrap_or_else(|| InvoiceHandle {
+            invoice: Arc::new(Invoice::new(id.clone())),
+            changed: Some(KeysBefore::default()),
+            is_blank: true,
+        })
     }
 
     /// Puts the record back into the table, updates its indexes, and marks it for the state hash if
     /// it has changed.
-    fn give_back(&mut self, mut taken: InvoiceHandle) {
+    pub(crate) fn give_back(&mut self, mut taken: InvoiceHandle) {
+        if taken.is_blank {
+            return;
+        }
+        self.note_if_newly_own(&taken);
         // Time alone can change the index entries.
         let wanted = taken.index_entries(self.scalars.now);
         if taken.changed.is_some() || wanted != taken.indexed {

@@ -38,6 +38,7 @@ impl Ledger {
     /// and another customer or currency once the invoice has an attempt or an entry.
     pub(crate) fn report_reading(
         &mut self,
+        invoice: &mut InvoiceHandle,
         report: &ReportReading,
         lines: &[PaymentLine],
     ) -> Result<Reply, Rejection> {
@@ -49,51 +50,51 @@ impl Ledger {
         if lines.len() > ENTRIES_MAX {
             return Err(invalid("payment_lines", "at most 64 lines"));
         }
-        let known = self.invoice(id);
-        let stated = known.filter(|known| known.submission.is_some());
-        if stated.map_or(0, Invoice::version) != report.version {
+        let version = if invoice.submission.is_some() {
+            invoice.version()
+        } else {
+            0
+        };
+        if version != report.version {
             return Ok(UNCHANGED);
         }
-        if reading.sums.is_none() && known.is_none_or(|known| known.extension.row.is_none()) {
+        if reading.sums.is_none() && invoice.extension.row.is_none() {
             return Err(invalid("sums", "set for the first report of a row"));
         }
-        self.on_invoice_or_new(id, report, |ledger, invoice, report| {
-            invoice.check_owner(Owner::Source)?;
-            if !ledger.has_renamed(&report.source, invoice) && rule!(SourceKeepsItsInvoices) {
-                invoice.check_source(&report.source)?;
+        invoice.check_owner(Owner::Source)?;
+        if !self.has_renamed(&report.source, invoice) && rule!(SourceKeepsItsInvoices) {
+            invoice.check_source(&report.source)?;
+        }
+        if reading.open > 0 {
+            invoice.check_room_for_row()?;
+        } else {
+            invoice.check_room()?;
+        }
+        let reading = &invoice.without_early_entries(reading);
+        let is_free = invoice.is_freely_corrected();
+        let reply = self.follow_bill(invoice, &report.submit, is_free)?;
+        let is_known = invoice
+            .books()
+            .is_some_and(|books| books.reading == *reading)
+            && invoice.payment_lines() == lines
+            && invoice.check_source(&report.source).is_ok();
+        if reply == UNCHANGED && is_known && !self.awaits_reading(invoice, &invoice.account()) {
+            return Ok(UNCHANGED);
+        }
+        let is_new = reply == Reply::Submitted { unchanged: false };
+        self.change_money(invoice, MoneyChangeCause::RowRead, |ledger, invoice| {
+            if !is_new && !is_known {
+                let what = AuditEvent::RowChanged { open: reading.open };
+                ledger.append_audit(what, Some(id), FencingToken::NONE, None);
             }
-            if reading.open > 0 {
-                invoice.check_room_for_row()?;
-            } else {
-                invoice.check_room()?;
-            }
-            let reading = &invoice.without_early_entries(reading);
-            let is_free = invoice.is_freely_corrected();
-            let reply = ledger.follow_bill(invoice, &report.submit, is_free)?;
-            let is_known = invoice
-                .books()
-                .is_some_and(|books| books.reading == *reading)
-                && invoice.payment_lines() == lines
-                && invoice.check_source(&report.source).is_ok();
-            if reply == UNCHANGED && is_known && !ledger.awaits_reading(invoice, &invoice.account())
-            {
-                return Ok(UNCHANGED);
-            }
-            let is_new = reply == Reply::Submitted { unchanged: false };
-            ledger.change_money(invoice, MoneyChangeCause::RowRead, |ledger, invoice| {
-                if !is_new && !is_known {
-                    let what = AuditEvent::RowChanged { open: reading.open };
-                    ledger.append_audit(what, Some(id), FencingToken::NONE, None);
-                }
-                let changed = invoice.change();
-                changed.store_reading(&report.source, reading);
-                changed.extension.payment_lines = (!lines.is_empty()).then(|| lines.to_vec());
-                ledger.take_reading(invoice, is_free);
-                ledger.compare_books(invoice);
-            });
-            invoice.adopt(Owner::Source);
-            Ok(if is_new { reply } else { Reply::Corrected })
-        })
+            let changed = invoice.change();
+            changed.store_reading(&report.source, reading);
+            changed.extension.payment_lines = (!lines.is_empty()).then(|| lines.to_vec());
+            ledger.take_reading(invoice, is_free);
+            ledger.compare_books(invoice);
+        });
+        invoice.adopt(Owner::Source);
+        Ok(if is_new { reply } else { Reply::Corrected })
     }
 
     /// Lets the row correct the whole bill while that `is_free`. Later it only moves the due date of
@@ -292,7 +293,7 @@ impl Ledger {
         view.overrides_row = invoice.overrides_row(account);
         view.awaits_reading = self.awaits_reading(invoice, account);
         view.changed_at = journal.and_then(|journal| journal.last()?.recorded_at);
-        view.lists_payments = self.lists_payments(&row.source);
+        view.lists_payments = self.has_payments_query(&row.source);
         view.payment_lines = invoice.payment_lines().to_vec();
         Some(view)
     }

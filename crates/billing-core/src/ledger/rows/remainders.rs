@@ -49,6 +49,11 @@ impl Ledger {
     /// Whether a worker has last registered this source with the query `payments`.
     #[must_use]
     pub fn lists_payments(&self, source: &SourceId) -> bool {
+        self.has_payments_query(source)
+    }
+
+    /// Whether a worker has last registered this source with the query `payments`.
+    pub(crate) fn has_payments_query(&self, source: &SourceId) -> bool {
         let names = self.extension.sources_with_payments.as_deref();
         names.unwrap_or_default().contains(source)
     }
@@ -61,7 +66,7 @@ impl Ledger {
     ) -> Result<Reply, Rejection> {
         let reply = self.tie_name_to_table(register)?;
         let name = &register.source.name;
-        if self.lists_payments(name) != lists_payments {
+        if self.has_payments_query(name) != lists_payments {
             let mut names = self
                 .extension
                 .sources_with_payments
@@ -84,13 +89,14 @@ impl Ledger {
         let is_named = |reference: &Reference| {
             *reference == new.identity || Some(reference) == register.replaces_identity.as_ref()
         };
-        match self.sources().iter().find(|known| known.name == new.name) {
+        let sources = self.extension.sources.as_deref().unwrap_or_default();
+        match sources.iter().find(|known| known.name == new.name) {
             Some(known) if known == new => return Ok(Reply::Done),
             Some(known) if !is_named(&known.identity) => {
                 let bound = format!("{}, to which this name belongs", known.identity);
                 return Err(invalid("identity", bound));
             }
-            None if self.sources().len() >= SOURCES_MAX => {
+            None if sources.len() >= SOURCES_MAX => {
                 return Err(invalid("source", "one of at most 256 names"));
             }
             Some(_) | None => {}
@@ -111,51 +117,49 @@ impl Ledger {
     /// Once the invoice has an attempt or an entry, the report's amount is only what remains open,
     /// and does not replace the debt. A table may take over the invoices of its former name.
     /// Ignores the report for an invoice with a reading: see `readings.rs`.
-    pub(crate) fn report_row(&mut self, report: &ReportRow) -> Result<Reply, Rejection> {
+    pub(crate) fn report_row(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        report: &ReportRow,
+    ) -> Result<Reply, Rejection> {
         check_bounds(report)?;
-        if self
-            .invoice(&report.submit.invoice)
-            .and_then(Invoice::books)
-            .is_some()
-        {
+        if invoice.books().is_some() {
             return Ok(UNCHANGED);
         }
-        self.on_invoice_or_new(&report.submit.invoice, report, |ledger, invoice, report| {
-            invoice.check_owner(Owner::Source)?;
-            // An invoice stays with its source. If two databases have an invoice 17 of 80, the
-            // payment of one must not pay the other.
-            if !ledger.has_renamed(&report.source, invoice) && rule!(SourceKeepsItsInvoices) {
-                invoice.check_source(&report.source)?;
+        invoice.check_owner(Owner::Source)?;
+        // An invoice stays with its source. If two databases have an invoice 17 of 80, the
+        // payment of one must not pay the other.
+        if !self.has_renamed(&report.source, invoice) && rule!(SourceKeepsItsInvoices) {
+            invoice.check_source(&report.source)?;
+        }
+        let follows_row = invoice.follows_row(report)?;
+        let row = invoice.row_after(report, self.wall_latest());
+        if invoice.extension.row.as_deref() != Some(&row) {
+            invoice.check_room()?;
+            if !report.closed {
+                invoice.check_room_for_row()?;
             }
-            let follows_row = invoice.follows_row(report)?;
-            let row = invoice.row_after(report, ledger.wall_latest());
-            if invoice.extension.row.as_deref() != Some(&row) {
-                invoice.check_room()?;
-                if !report.closed {
-                    invoice.check_room_for_row()?;
-                }
-            }
-            let reply = if follows_row {
-                UNCHANGED
-            } else {
-                ledger.apply_statement(
-                    invoice,
-                    &StateDebt::new(report.submit.clone(), Owner::Source),
-                )?
-            };
-            let reply = ledger.follow_row(invoice, report, reply);
-            ledger.admit_early_entries(invoice);
-            if invoice.extension.row.is_some() {
-                invoice.adopt(Owner::Source);
-            }
-            Ok(reply)
-        })
+        }
+        let reply = if follows_row {
+            UNCHANGED
+        } else {
+            self.apply_statement(
+                invoice,
+                &StateDebt::new(report.submit.clone(), Owner::Source),
+            )?
+        };
+        let reply = self.follow_row(invoice, report, reply);
+        self.admit_early_entries(invoice);
+        if invoice.extension.row.is_some() {
+            invoice.adopt(Owner::Source);
+        }
+        Ok(reply)
     }
 
     /// Whether the invoice was reported under the former name of this source.
     pub(super) fn has_renamed(&self, source: &SourceId, invoice: &Invoice) -> bool {
         let reported = invoice.extension.row.as_ref().map(|row| &row.source);
-        self.sources().iter().any(|registered| {
+        self.extension.sources.iter().flatten().any(|registered| {
             registered.name == *source && registered.former_name.as_ref() == reported
         })
     }

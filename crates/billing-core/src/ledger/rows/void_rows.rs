@@ -13,6 +13,7 @@ use crate::ids::{CustomerId, Detail, FencingToken, InvoiceId, Reference};
 use crate::journal::{Fact, FactKind, Origin};
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::invoice_handle::not_found;
 use crate::ledger::record::state::Invoice;
 use crate::ledger::{Ledger, UNCHANGED};
 use crate::limits::ENTRIES_MAX;
@@ -255,9 +256,8 @@ impl Ledger {
         })
     }
 
-    fn known_invoice(&self, id: &InvoiceId) -> Result<&Invoice, Rejection> {
-        let invoice = id.clone();
-        self.invoice(id).ok_or(Rejection::NotFound { invoice })
+    pub(crate) fn known_invoice(&self, id: &InvoiceId) -> Result<&Invoice, Rejection> {
+        self.invoice(id).ok_or_else(|| not_found(id))
     }
 
     fn status_of(&self, id: &InvoiceId) -> Result<Reply, Rejection> {

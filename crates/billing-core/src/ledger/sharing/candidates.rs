@@ -44,10 +44,11 @@ impl Ledger {
             .find(has_it)
             .unwrap_or(&record.invoice)
             .clone();
-        let reply = match &money.awaited {
-            Some(awaited) => self.record_early(&record, awaited)?,
-            None => self.record_entry(&record)?,
-        };
+        let reply =
+            self.with_invoice_or_new(&record.invoice, |ledger, invoice| match &money.awaited {
+                Some(awaited) => ledger.record_early(invoice, &record, awaited),
+                None => ledger.record_entry(invoice, &record),
+            })?;
         if others.is_empty() || !record.kind.is_money_in() || !rule!(SharedPaymentReviewed) {
             return Ok(reply);
         }

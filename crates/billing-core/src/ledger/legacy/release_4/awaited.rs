@@ -38,7 +38,7 @@ impl Ledger {
         {
             return self.record_entry_v4(record);
         }
-        self.check_entry(record)?;
+        self.check_entry(self.invoice(&record.invoice), record)?;
         self.on_invoice_or_new(&record.invoice, record, |ledger, invoice, record| {
             let before = invoice.extension.awaited.clone();
             invoice.change().await_debt_v4(awaited);

@@ -269,7 +269,7 @@ impl Ledger {
     ) -> Result<Reply, Rejection> {
         let id = &withdraw.cancel.invoice;
         if invoice.needs_withdrawal()? {
-            let number = invoice.change().slot.add_withdrawn(id, self.time())?;
+            let number = invoice.change().slot.add_withdrawn(id, self.lease_time())?;
             return self.request_withdrawal_v4(invoice, withdraw, number);
         }
         let Some(attempt) = invoice

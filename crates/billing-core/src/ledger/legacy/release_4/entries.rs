@@ -125,7 +125,7 @@ impl Invoice {
 
 impl Ledger {
     pub(crate) fn record_entry_v4(&mut self, record: &RecordEntry) -> Result<Reply, Rejection> {
-        self.check_entry(record)?;
+        self.check_entry(self.invoice(&record.invoice), record)?;
         match record.kind {
             EntryKind::Payment => {
                 self.on_invoice_or_new(&record.invoice, record, Self::record_kind_v4)

@@ -66,7 +66,7 @@ impl Ledger {
     /// Whether the invoice was reported under the former name of this source.
     fn has_renamed_v4(&self, source: &SourceId, invoice: &Invoice) -> bool {
         let reported = invoice.extension.row.as_ref().map(|row| &row.source);
-        self.sources().iter().any(|registered| {
+        self.extension.sources.iter().flatten().any(|registered| {
             registered.name == *source && registered.former_name.as_ref() == reported
         })
     }

@@ -1,0 +1,54 @@
+//! The request of a Begin as one flat value. The log stores it as one of three nested commands.
+
+use crate::command::{Admission, BeginOwnCharge, OwnCaller, OwnLease, OwnTimes};
+use crate::ids::{AmountMinor, FencingToken, InvoiceId, ProviderId, RequestId};
+use crate::own_charge::OwnDebt;
+
+/// An application asks for the permission to send one request to its provider.
+pub(crate) struct Begin<'a> {
+    pub invoice: &'a InvoiceId,
+    pub debt: OwnDebt,
+    /// What the caller will charge.
+    pub amount: AmountMinor,
+    /// Good for one answer. It is also the id of the lease's implicit session.
+    pub request: RequestId,
+    /// The client has sent this request before, and has got no answer.
+    pub is_repeat: bool,
+    pub lease: &'a OwnLease,
+    pub times: OwnTimes,
+    pub caller: OwnCaller,
+    /// The provider that the caller names, and whether the leader finds it down.
+    pub provider: Option<(&'a ProviderId, Admission)>,
+}
+
+impl<'a> Begin<'a> {
+    pub(crate) fn new(
+        begin: &'a BeginOwnCharge,
+        caller: OwnCaller,
+        provider: Option<(&'a ProviderId, Admission)>,
+    ) -> Self {
+        Self {
+            invoice: &begin.invoice,
+            debt: OwnDebt {
+                customer: begin.customer.clone(),
+                total: begin.total,
+                currency: begin.currency,
+            },
+            amount: begin.amount,
+            request: begin.request,
+            is_repeat: begin.is_repeat,
+            lease: &begin.lease,
+            times: begin.times,
+            caller,
+            provider,
+        }
+    }
+
+    /// Returns the token of the lease that the caller has acquired before, or NONE.
+    pub(crate) fn token(&self) -> FencingToken {
+        match self.lease {
+            OwnLease::New { .. } => FencingToken::NONE,
+            OwnLease::Held(token) => *token,
+        }
+    }
+}
