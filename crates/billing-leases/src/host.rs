@@ -8,19 +8,37 @@ use billing_types::{
 use crate::session_table::SessionTable;
 use crate::slot::{Now, Slot};
 
-/// Stores the sessions and the slots, and tells the time.
-///
-/// When its time advances, the host calls [`crate::expire`], and then [`crate::end_lease`] for each
-/// slot whose [`Slot::own_deadline`] has passed. After that, and after each command, it calls
-/// [`crate::serve_waiters`] for each invoice whose lease has ended. Once in each log entry, it
-/// calls [`crate::prune_ended_sessions`], and last [`SessionTable::finish_entry`].
-pub trait Host: Sized {
+/// All that the end of one lease needs. It reaches no other slot.
+pub trait SlotHost {
     /// An invoice that the host has lent. A rule calls `as_mut` only to change it.
     type Invoice: AsRef<Slot> + AsMut<Slot>;
 
     /// Returns the time of the current log entry.
     fn time(&self) -> Now;
 
+    /// Returns the sessions for a change.
+    fn sessions_mut(&mut self) -> &mut SessionTable;
+
+    /// Hears that the invoice's lease has ended.
+    fn lease_ended(&mut self, invoice: &mut Self::Invoice);
+
+    /// Appends a record to the audit log.
+    fn audit(
+        &mut self,
+        event: AuditEvent,
+        invoice: Option<&InvoiceId>,
+        token: FencingToken,
+        attempt: Option<AttemptNumber>,
+    );
+}
+
+/// Stores the sessions and the slots.
+///
+/// When its time advances, the host calls [`crate::expire`], and then [`crate::end_lease`] for each
+/// slot whose [`Slot::own_deadline`] has passed. After that, and after each command, it calls
+/// [`crate::serve_waiters`] for each invoice whose lease has ended. Once in each log entry, it
+/// calls [`crate::prune_ended_sessions`], and last [`SessionTable::finish_entry`].
+pub trait Host: SlotHost + Sized {
     /// Returns the limits and switches in force.
     fn settings(&self) -> Settings;
 
@@ -29,9 +47,6 @@ pub trait Host: Sized {
 
     /// Returns the sessions.
     fn sessions(&self) -> &SessionTable;
-
-    /// Returns the sessions for a change.
-    fn sessions_mut(&mut self) -> &mut SessionTable;
 
     /// Returns the invoice's slot, or None if the id is unknown or is lent now.
     fn slot(&self, id: &InvoiceId) -> Option<&Slot>;
@@ -49,18 +64,6 @@ pub trait Host: Sized {
 
     /// Returns the invoice's unresolved attempt as its next holder sees it.
     fn unresolved_view(&self, id: &InvoiceId) -> Option<ChargeAttempt>;
-
-    /// Hears that the invoice's lease has ended.
-    fn lease_ended(&mut self, invoice: &mut Self::Invoice);
-
-    /// Appends a record to the audit log.
-    fn audit(
-        &mut self,
-        event: AuditEvent,
-        invoice: Option<&InvoiceId>,
-        token: FencingToken,
-        attempt: Option<AttemptNumber>,
-    );
 }
 
 /// Two counters of the whole cluster. The host may raise them, as a restore does, and never lowers

@@ -8,6 +8,7 @@ use billing_types::{
 };
 
 use crate::host::Host;
+use crate::host::SlotHost;
 use crate::records::{Answer, EndedKind, RequestBody};
 use crate::repeats::{implicit_answer, keep_answer, session_answer};
 use crate::slot::{Lease, OwnTtl};
@@ -418,7 +419,12 @@ impl LeaseEnd {
 
 /// Ends the invoice's lease, if any. An implicit session ends with its lease. An unresolved attempt
 /// stays.
-pub fn end_lease<H: Host>(host: &mut H, id: &InvoiceId, invoice: &mut H::Invoice, how: &LeaseEnd) {
+pub fn end_lease<H: SlotHost>(
+    host: &mut H,
+    id: &InvoiceId,
+    invoice: &mut H::Invoice,
+    how: &LeaseEnd,
+) {
     let Some(Lease { session, token, .. }) = end_lease_of_session(host, id, invoice, how) else {
         return;
     };
@@ -430,7 +436,7 @@ pub fn end_lease<H: Host>(host: &mut H, id: &InvoiceId, invoice: &mut H::Invoice
 }
 
 /// Ends the invoice's lease and returns it, but leaves its session open. Every lease ends here.
-pub(crate) fn end_lease_of_session<H: Host>(
+pub(crate) fn end_lease_of_session<H: SlotHost>(
     host: &mut H,
     id: &InvoiceId,
     invoice: &mut H::Invoice,

@@ -17,7 +17,7 @@ mod waiters;
 
 pub use attempt::{Attempt, Decline, HostFields, Proof};
 pub use expiry::{expire, prune_ended_sessions};
-pub use host::{Counters, Host, Settings};
+pub use host::{Counters, Host, Settings, SlotHost};
 pub use leases::{Claim, LeaseEnd, acquire, claim, end_lease, release, renew, serve_waiters};
 pub use records::{EndedSession, Session};
 pub use session_table::SessionTable;

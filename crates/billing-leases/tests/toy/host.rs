@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use billing_leases::storage::load::SessionLoader;
-use billing_leases::{Counters, Host, LeaseEnd, Now, SessionTable, Settings, Slot, invariants};
+use billing_leases::{
+    Counters, Host, LeaseEnd, Now, SessionTable, Settings, Slot, SlotHost, invariants,
+};
 use billing_types::{
     AttemptNumber, AuditEvent, Broken, ChargeAttempt, ClusterTime, FencingToken, InvoiceId,
     InvoiceStatus, Rejection, TtlMs, WaiterAnswer,
@@ -41,13 +43,34 @@ impl AsMut<Slot> for Lent {
     }
 }
 
-impl Host for Toy {
+impl SlotHost for Toy {
     type Invoice = Lent;
 
     fn time(&self) -> Now {
         self.now
     }
 
+    fn sessions_mut(&mut self) -> &mut SessionTable {
+        &mut self.sessions
+    }
+
+    fn lease_ended(&mut self, invoice: &mut Lent) {
+        self.freed.push(invoice.id.clone());
+    }
+
+    fn audit(
+        &mut self,
+        event: AuditEvent,
+        invoice: Option<&InvoiceId>,
+        token: FencingToken,
+        _: Option<AttemptNumber>,
+    ) {
+        self.events
+            .extend(invoice.map(|id| (id.clone(), token, event)));
+    }
+}
+
+impl Host for Toy {
     fn settings(&self) -> Settings {
         Settings {
             ttl_max: TtlMs::MAX,
@@ -72,10 +95,6 @@ impl Host for Toy {
 
     fn sessions(&self) -> &SessionTable {
         &self.sessions
-    }
-
-    fn sessions_mut(&mut self) -> &mut SessionTable {
-        &mut self.sessions
     }
 
     fn slot(&self, id: &InvoiceId) -> Option<&Slot> {
@@ -105,21 +124,6 @@ impl Host for Toy {
     /// The toy has no idempotency keys, so its tests read the slot.
     fn unresolved_view(&self, _: &InvoiceId) -> Option<ChargeAttempt> {
         None
-    }
-
-    fn lease_ended(&mut self, invoice: &mut Lent) {
-        self.freed.push(invoice.id.clone());
-    }
-
-    fn audit(
-        &mut self,
-        event: AuditEvent,
-        invoice: Option<&InvoiceId>,
-        token: FencingToken,
-        _: Option<AttemptNumber>,
-    ) {
-        self.events
-            .extend(invoice.map(|id| (id.clone(), token, event)));
     }
 }
 

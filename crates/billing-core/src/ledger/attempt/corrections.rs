@@ -4,10 +4,15 @@
 
 use billing_leases::Proof;
 
+use super::invoices::{check_not_charged, close_invoice};
 use crate::audit::AuditEvent;
 use crate::command::{ForgetObject, PostponeInvoice, RequeueInvoice, RetryInvoice};
 use crate::ids::{AttemptNumber, Evidence, FencingToken, Reference};
-use crate::ledger::Ledger;
+use crate::ledger::lease::holders::{end_lease_by_command, held_by_other, review_if_unanswered};
+use crate::ledger::legacy::either::decide_by_balance;
+use crate::ledger::money::decisions::requeue_invoice;
+use crate::ledger::orders::requests::{after_attempt, end_request};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::STRUCK_KEPT_MAX;
@@ -15,171 +20,170 @@ use crate::order::BeforeCustomer;
 use crate::rejection::Rejection;
 use crate::reply::{AttemptState, Reply};
 
-impl Ledger {
-    /// Ends the holder's lease without an attempt, stores the reason, and makes the invoice wait
-    /// for `retry_in`. Refuses a stale token, and an invoice with an unresolved attempt.
-    ///
-    /// A charge request that waits for its attempt ends too. If only the application retries, the
-    /// invoice then becomes FAILED.
-    pub(crate) fn postpone(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        postpone: &PostponeInvoice,
-    ) -> Result<Reply, Rejection> {
-        let id = &postpone.invoice;
-        let now = self.scalars.now;
-        invoice.check_token(postpone.token)?;
-        Self::check_not_charged(invoice)?;
-        let changed = invoice.change();
-        changed.next_try = now.plus(postpone.retry_in.get());
-        changed.end_hold();
-        changed.notes_mut().reason = Some(postpone.reason.clone());
-        let what = AuditEvent::Postponed {
-            reason: postpone.reason.clone(),
-        };
-        self.append_audit(what, Some(id), postpone.token, None);
-        self.end_lease_by_command(invoice);
-        self.end_request(invoice);
-        invoice.status_reply()
-    }
+/// Ends the holder's lease without an attempt, stores the reason, and makes the invoice wait
+/// for `retry_in`. Refuses a stale token, and an invoice with an unresolved attempt.
+///
+/// A charge request that waits for its attempt ends too. If only the application retries, the
+/// invoice then becomes FAILED.
+pub(crate) fn postpone_invoice(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    postpone: &PostponeInvoice,
+) -> Result<Reply, Rejection> {
+    let id = &postpone.invoice;
+    let now = cx.scalars.now;
+    invoice.check_token(postpone.token)?;
+    check_not_charged(invoice)?;
+    let changed = invoice.change();
+    changed.next_try = now.plus(postpone.retry_in.get());
+    changed.end_hold();
+    changed.notes_mut().reason = Some(postpone.reason.clone());
+    let what = AuditEvent::Postponed {
+        reason: postpone.reason.clone(),
+    };
+    cx.append_audit(what, Some(id), postpone.token, None);
+    end_lease_by_command(cx, invoice);
+    end_request(cx, invoice);
+    invoice.status_reply()
+}
 
-    /// Ends the wait before the invoice's next attempt, unless the invoice is leased. Requeues a
-    /// FAILED invoice, unless `only_waiting` is set. Refuses a PAID, CANCELLED or REVIEW invoice,
-    /// and one with a pending own payment.
-    ///
-    /// The wait for the provider or for a customer attempt ends too, but `only_waiting` leaves a
-    /// customer attempt alone. The invoice goes to REVIEW if only an operator can then resolve its
-    /// attempt.
-    pub(crate) fn retry(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        retry: &RetryInvoice,
-    ) -> Result<Reply, Rejection> {
-        let id = &retry.invoice;
-        let now = self.scalars.now;
-        if !retry.only_waiting {
-            invoice.check_nothing_pending()?;
-        }
-        match invoice.phase {
-            Phase::Ready => {}
-            Phase::Failed if retry.only_waiting => return invoice.status_reply(),
-            Phase::Failed => {
-                return self.requeue(
-                    invoice,
-                    &RequeueInvoice {
-                        invoice: id.clone(),
-                        reason: retry.reason.clone(),
-                    },
-                );
-            }
-            Phase::Paid | Phase::Review(_) | Phase::Cancelled => {
-                Self::check_not_charged(invoice)?;
-                return Err(Rejection::WrongStatus {
+/// Ends the wait before the invoice's next attempt, unless the invoice is leased. Requeues a
+/// FAILED invoice, unless `only_waiting` is set. Refuses a PAID, CANCELLED or REVIEW invoice,
+/// and one with a pending own payment.
+///
+/// The wait for the provider or for a customer attempt ends too, but `only_waiting` leaves a
+/// customer attempt alone. The invoice goes to REVIEW if only an operator can then resolve its
+/// attempt.
+pub(crate) fn retry_invoice(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    retry: &RetryInvoice,
+) -> Result<Reply, Rejection> {
+    let id = &retry.invoice;
+    let now = cx.scalars.now;
+    if !retry.only_waiting {
+        invoice.check_nothing_pending()?;
+    }
+    match invoice.phase {
+        Phase::Ready => {}
+        Phase::Failed if retry.only_waiting => return invoice.status_reply(),
+        Phase::Failed => {
+            return requeue_invoice(
+                cx,
+                invoice,
+                &RequeueInvoice {
                     invoice: id.clone(),
-                    status: invoice.status(),
-                    wanted: "PENDING, IN_DOUBT, WAITING or FAILED".into(),
-                });
-            }
+                    reason: retry.reason.clone(),
+                },
+            );
         }
-        if invoice.has_customer_attempt() && retry.only_waiting {
-            return invoice.status_reply(); // A new payer must not end the customer's payment.
-        }
-        if invoice.extension.before_customer.is_some() {
-            // The retry follows once a worker has cancelled the customer's payment.
-            invoice.change().extension.before_customer = Some(BeforeCustomer {
-                was_failed: false,
-                next_try: now,
+        Phase::Paid | Phase::Review(_) | Phase::Cancelled => {
+            check_not_charged(invoice)?;
+            return Err(Rejection::WrongStatus {
+                invoice: id.clone(),
+                status: invoice.status(),
+                wanted: "PENDING, IN_DOUBT, WAITING or FAILED".into(),
             });
         }
-        // Only an operator ends the hour after an undo.
-        let ends_grace = !retry.only_waiting && invoice.extension.grace_until > Some(now);
-        if ends_grace {
-            invoice.change().extension.grace_until = None;
-        }
-        let waits = invoice.next_try > now || invoice.waiting_until.is_some() || ends_grace;
-        if waits && !invoice.is_leased() {
-            let changed = invoice.change();
-            changed.next_try = now;
-            changed.waiting_until = None;
-            changed.end_hold();
-            let what = AuditEvent::RetriedNow {
-                reason: retry.reason.clone(),
-            };
-            self.append_audit(what, Some(id), FencingToken::NONE, None);
-            self.review_if_unanswered(invoice);
-        }
-        invoice.status_reply()
     }
-
-    /// Marks the recorded provider object as cancelled, because an operator has found that it does
-    /// not exist. Ends the unresolved attempt, if any. The next attempt creates a new object.
-    ///
-    /// Refused while a request may still succeed, because a wrong API key could hide an existing
-    /// object. Also refused for another object than the recorded one, for one that was paid, and
-    /// while the invoice is leased. If the invoice's cancellation has waited for this attempt, the
-    /// invoice becomes CANCELLED.
-    pub(crate) fn forget_object(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        forget: &ForgetObject,
-    ) -> Result<Reply, Rejection> {
-        let id = &forget.invoice;
-        let now = self.scalars.now;
-        let recorded = invoice.object.as_ref();
-        let Some(object) = recorded.filter(|recorded| recorded.id == forget.object) else {
-            return Err(Rejection::OtherObject {
-                invoice: id.clone(),
-                presented: forget.object.clone(),
-                recorded: recorded.map(|recorded| recorded.id.clone()),
-            });
-        };
-        if object.cancelled {
-            return invoice.status_reply();
-        }
-        if invoice.is_leased() {
-            return Err(self.held_by_other(invoice));
-        }
-        let is_payable = invoice.has_balance() && invoice.payable_object().is_some();
-        if let Some(charge) = invoice.charges.first().filter(|_| !is_payable) {
-            return Err(Rejection::ChargeRecorded {
-                invoice: id.clone(),
-                reference: charge.reference.clone(),
-            });
-        }
-        let unresolved = invoice.unresolved_attempt();
-        let in_ms = invoice.may_charge_until().map_or(0, |at| now.ms_until(at));
-        if in_ms > 0 {
-            return Err(Rejection::TooEarly {
-                invoice: id.clone(),
-                in_ms,
-            });
-        }
-        let number = unresolved.map(|attempt| attempt.number);
-        let withdrawn = unresolved.is_some_and(|attempt| attempt.state == AttemptState::Withdrawn);
+    if invoice.has_customer_attempt() && retry.only_waiting {
+        return invoice.status_reply(); // A new payer must not end the customer's payment.
+    }
+    if invoice.extension.before_customer.is_some() {
+        // The retry follows once a worker has cancelled the customer's payment.
+        invoice.change().extension.before_customer = Some(BeforeCustomer {
+            was_failed: false,
+            next_try: now,
+        });
+    }
+    // Only an operator ends the hour after an undo.
+    let ends_grace = !retry.only_waiting && invoice.extension.grace_until > Some(now);
+    if ends_grace {
+        invoice.change().extension.grace_until = None;
+    }
+    let waits = invoice.next_try > now || invoice.waiting_until.is_some() || ends_grace;
+    if waits && !invoice.is_leased() {
         let changed = invoice.change();
-        changed.cancel_object();
-        if number.is_some() {
-            changed.slot.end(Proof::Person {
-                at: now,
-                evidence: forget.evidence.clone(),
-            });
-            changed.end_waits(now);
-        }
-        let what = AuditEvent::ObjectForgotten {
-            object: forget.object.clone(),
-            evidence: forget.evidence.clone(),
+        changed.next_try = now;
+        changed.waiting_until = None;
+        changed.end_hold();
+        let what = AuditEvent::RetriedNow {
+            reason: retry.reason.clone(),
         };
-        self.append_audit(what, Some(id), FencingToken::NONE, number);
-        if invoice.has_balance() {
-            self.decide_by_balance(invoice);
-        } else if withdrawn {
-            // The payment that was to be cancelled does not exist any more.
-            let what = AuditEvent::InvoiceCancelled { reason: None };
-            self.close_invoice(invoice, Phase::Cancelled, what);
-        }
-        self.after_attempt(invoice);
-        invoice.status_reply()
+        cx.append_audit(what, Some(id), FencingToken::NONE, None);
+        review_if_unanswered(cx, invoice);
     }
+    invoice.status_reply()
+}
+
+/// Marks the recorded provider object as cancelled, because an operator has found that it does
+/// not exist. Ends the unresolved attempt, if any. The next attempt creates a new object.
+///
+/// Refused while a request may still succeed, because a wrong API key could hide an existing
+/// object. Also refused for another object than the recorded one, for one that was paid, and
+/// while the invoice is leased. If the invoice's cancellation has waited for this attempt, the
+/// invoice becomes CANCELLED.
+pub(crate) fn forget_object(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    forget: &ForgetObject,
+) -> Result<Reply, Rejection> {
+    let id = &forget.invoice;
+    let now = cx.scalars.now;
+    let recorded = invoice.object.as_ref();
+    let Some(object) = recorded.filter(|recorded| recorded.id == forget.object) else {
+        return Err(Rejection::OtherObject {
+            invoice: id.clone(),
+            presented: forget.object.clone(),
+            recorded: recorded.map(|recorded| recorded.id.clone()),
+        });
+    };
+    if object.cancelled {
+        return invoice.status_reply();
+    }
+    if invoice.is_leased() {
+        return Err(held_by_other(cx, invoice));
+    }
+    let is_payable = invoice.has_balance() && invoice.payable_object().is_some();
+    if let Some(charge) = invoice.charges.first().filter(|_| !is_payable) {
+        return Err(Rejection::ChargeRecorded {
+            invoice: id.clone(),
+            reference: charge.reference.clone(),
+        });
+    }
+    let unresolved = invoice.unresolved_attempt();
+    let in_ms = invoice.may_charge_until().map_or(0, |at| now.ms_until(at));
+    if in_ms > 0 {
+        return Err(Rejection::TooEarly {
+            invoice: id.clone(),
+            in_ms,
+        });
+    }
+    let number = unresolved.map(|attempt| attempt.number);
+    let withdrawn = unresolved.is_some_and(|attempt| attempt.state == AttemptState::Withdrawn);
+    let changed = invoice.change();
+    changed.cancel_object();
+    if number.is_some() {
+        changed.slot.end(Proof::Person {
+            at: now,
+            evidence: forget.evidence.clone(),
+        });
+        changed.end_waits(now);
+    }
+    let what = AuditEvent::ObjectForgotten {
+        object: forget.object.clone(),
+        evidence: forget.evidence.clone(),
+    };
+    cx.append_audit(what, Some(id), FencingToken::NONE, number);
+    if invoice.has_balance() {
+        decide_by_balance(cx, invoice);
+    } else if withdrawn {
+        // The payment that was to be cancelled does not exist any more.
+        let what = AuditEvent::InvoiceCancelled { reason: None };
+        close_invoice(cx, invoice, Phase::Cancelled, what);
+    }
+    after_attempt(cx, invoice);
+    invoice.status_reply()
 }
 
 impl Invoice {

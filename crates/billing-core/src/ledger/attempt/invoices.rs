@@ -2,11 +2,13 @@
 //!
 //! An invoice's *phase* is its status without regard to leases and attempts: see [`Phase`].
 
+use super::payments::close_object;
 use crate::audit::AuditEvent;
 use crate::command::SubmitInvoice;
 use crate::ids::{FencingToken, WallTime};
-use crate::ledger::Ledger;
+use crate::ledger::lease::holders::end_lease_by_command;
 use crate::ledger::legacy::Addition;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase, Submission};
 use crate::rejection::Rejection;
@@ -39,136 +41,133 @@ pub(crate) fn check_same_bill(
     })
 }
 
-impl Ledger {
-    /// Stores the invoice's customer, amount, currency, due date and priority, for the first time
-    /// or as a correction. The caller must have checked that the change is allowed. Audits it, and
-    /// replies `Submitted` or `Corrected`.
-    ///
-    /// Without a due date, a new invoice is due now, and a known one keeps its date. A FAILED id
-    /// without a payment becomes PENDING at its first submission.
-    pub(crate) fn store_submission(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        submit: &SubmitInvoice,
-    ) -> Reply {
-        let changed = invoice.change();
-        let known = changed
-            .submission
-            .as_ref()
-            .map(|submission| (submission.due_at, submission.sequence));
-        if known.is_none() {
-            self.scalars.sequence_last += 1;
-            // The time for which workers have left the invoice alone counts from here.
-            if self.has(Addition::Collection) {
-                changed.next_try = changed.next_try.max(self.scalars.now);
-            }
+/// Stores the invoice's customer, amount, currency, due date and priority, for the first time
+/// or as a correction. The caller must have checked that the change is allowed. Audits it, and
+/// replies `Submitted` or `Corrected`.
+///
+/// Without a due date, a new invoice is due now, and a known one keeps its date. A FAILED id
+/// without a payment becomes PENDING at its first submission.
+pub(crate) fn store_submission(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    submit: &SubmitInvoice,
+) -> Reply {
+    let changed = invoice.change();
+    let known = changed
+        .submission
+        .as_ref()
+        .map(|submission| (submission.due_at, submission.sequence));
+    if known.is_none() {
+        cx.scalars.sequence_last += 1;
+        // The time for which workers have left the invoice alone counts from here.
+        if cx.has(Addition::Collection) {
+            changed.next_try = changed.next_try.max(cx.scalars.now);
         }
-        let (due_at, sequence) =
-            known.unwrap_or((self.wall_earliest(), self.scalars.sequence_last));
-        let customer = submit.customer.clone();
-        let amount = submit.amount;
-        let currency = submit.currency;
-        changed.submission = Some(Submission {
-            customer: customer.clone(),
+    }
+    let (due_at, sequence) = known.unwrap_or((cx.wall_earliest(), cx.scalars.sequence_last));
+    let customer = submit.customer.clone();
+    let amount = submit.amount;
+    let currency = submit.currency;
+    changed.submission = Some(Submission {
+        customer: customer.clone(),
+        amount,
+        currency,
+        due_at: submit.due_at.unwrap_or(due_at),
+        priority: submit.priority,
+        sequence,
+    });
+    // A charge may have been reported for the id. The invoice stays in REVIEW while that charge
+    // counts.
+    if known.is_none() && changed.phase == Phase::Failed && changed.charges.is_empty() {
+        changed.phase = Phase::Ready;
+    }
+    let what = match known {
+        Some(_) => AuditEvent::Corrected {
+            customer,
             amount,
             currency,
-            due_at: submit.due_at.unwrap_or(due_at),
-            priority: submit.priority,
-            sequence,
+        },
+        None => AuditEvent::Submitted {
+            customer,
+            amount,
+            currency,
+        },
+    };
+    cx.append_audit(what, Some(&submit.invoice), FencingToken::NONE, None);
+    known.map_or(Reply::Submitted { unchanged: false }, |_| Reply::Corrected)
+}
+
+/// Refuses a command if an attempt is unresolved, the invoice is PAID, or an operator must
+/// still decide about a payment.
+pub(crate) fn check_not_charged(invoice: &Invoice) -> Result<(), Rejection> {
+    let id = || invoice.id.clone();
+    if let Some(attempt) = invoice.unresolved_attempt() {
+        return Err(Rejection::AttemptOpen {
+            invoice: id(),
+            number: attempt.number,
         });
-        // A charge may have been reported for the id. The invoice stays in REVIEW while that charge
-        // counts.
-        if known.is_none() && changed.phase == Phase::Failed && changed.charges.is_empty() {
-            changed.phase = Phase::Ready;
-        }
-        let what = match known {
-            Some(_) => AuditEvent::Corrected {
-                customer,
-                amount,
-                currency,
-            },
-            None => AuditEvent::Submitted {
-                customer,
-                amount,
-                currency,
-            },
-        };
-        self.append_audit(what, Some(&submit.invoice), FencingToken::NONE, None);
-        known.map_or(Reply::Submitted { unchanged: false }, |_| Reply::Corrected)
     }
+    if let Some((_, payment)) = invoice.share_question() {
+        return Err(Rejection::ChargeRecorded {
+            invoice: id(),
+            reference: payment.clone(),
+        });
+    }
+    match (invoice.charges.first(), invoice.phase) {
+        (Some(charge), Phase::Paid) => Err(Rejection::AlreadyPaid {
+            invoice: id(),
+            reference: charge.reference.clone(),
+        }),
+        // Other money has paid its row.
+        (None, Phase::Paid) => Err(Rejection::WrongStatus {
+            invoice: id(),
+            status: invoice.status(),
+            wanted: "unpaid".into(),
+        }),
+        (Some(_), Phase::Review(ReviewReason::LostChange)) => Ok(()),
+        (Some(charge), Phase::Review(_)) => Err(Rejection::ChargeRecorded {
+            invoice: id(),
+            reference: charge.reference.clone(),
+        }),
+        (Some(_), Phase::Ready | Phase::Failed | Phase::Cancelled) | (None, _) => Ok(()),
+    }
+}
 
-    /// Refuses a command if an attempt is unresolved, the invoice is PAID, or an operator must
-    /// still decide about a payment.
-    pub(crate) fn check_not_charged(invoice: &Invoice) -> Result<(), Rejection> {
-        let id = || invoice.id.clone();
-        if let Some(attempt) = invoice.unresolved_attempt() {
-            return Err(Rejection::AttemptOpen {
-                invoice: id(),
-                number: attempt.number,
-            });
-        }
-        if let Some((_, payment)) = invoice.share_question() {
-            return Err(Rejection::ChargeRecorded {
-                invoice: id(),
-                reference: payment.clone(),
-            });
-        }
-        match (invoice.charges.first(), invoice.phase) {
-            (Some(charge), Phase::Paid) => Err(Rejection::AlreadyPaid {
-                invoice: id(),
-                reference: charge.reference.clone(),
-            }),
-            // Other money has paid its row.
-            (None, Phase::Paid) => Err(Rejection::WrongStatus {
-                invoice: id(),
-                status: invoice.status(),
-                wanted: "unpaid".into(),
-            }),
-            (Some(_), Phase::Review(ReviewReason::LostChange)) => Ok(()),
-            (Some(charge), Phase::Review(_)) => Err(Rejection::ChargeRecorded {
-                invoice: id(),
-                reference: charge.reference.clone(),
-            }),
-            (Some(_), Phase::Ready | Phase::Failed | Phase::Cancelled) | (None, _) => Ok(()),
-        }
+/// Moves the invoice to REVIEW and ends its lease. Unless the reason is an unanswered attempt,
+/// also asks the workers to cancel the provider object.
+pub(crate) fn put_in_review(cx: &mut Context, invoice: &mut InvoiceHandle, reason: ReviewReason) {
+    let changed = invoice.change();
+    changed.set_phase(Phase::Review(reason));
+    changed.waiting_until = None;
+    if reason != ReviewReason::Unanswered {
+        close_object(cx, invoice);
     }
+    let what = AuditEvent::PutInReview { reason };
+    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    end_lease_by_command(cx, invoice);
+}
 
-    /// Moves the invoice to REVIEW and ends its lease. Unless the reason is an unanswered attempt,
-    /// also asks the workers to cancel the provider object.
-    pub(crate) fn put_in_review(&mut self, invoice: &mut InvoiceHandle, reason: ReviewReason) {
-        let changed = invoice.change();
-        changed.set_phase(Phase::Review(reason));
-        changed.waiting_until = None;
-        if reason != ReviewReason::Unanswered {
-            self.close_object(invoice);
-        }
-        let what = AuditEvent::PutInReview { reason };
-        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
-        self.end_lease_by_command(invoice);
+/// Sets the invoice's phase, writes `what` to the audit log, and ends the lease and the wait
+/// for the provider. Despite the name, the phase may be `Ready`, which reopens the invoice. For
+/// PAID and CANCELLED, also asks the workers to cancel a provider object that can still be
+/// paid.
+pub(crate) fn close_invoice(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    phase: Phase,
+    what: AuditEvent,
+) {
+    let changed = invoice.change();
+    changed.set_phase(phase);
+    changed.waiting_until = None;
+    if phase == Phase::Paid
+        && let Some(notes) = &mut changed.notes
+    {
+        notes.reason = None; // It said why the invoice was not paid.
     }
-
-    /// Sets the invoice's phase, writes `what` to the audit log, and ends the lease and the wait
-    /// for the provider. Despite the name, the phase may be `Ready`, which reopens the invoice. For
-    /// PAID and CANCELLED, also asks the workers to cancel a provider object that can still be
-    /// paid.
-    pub(crate) fn close_invoice(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        phase: Phase,
-        what: AuditEvent,
-    ) {
-        let changed = invoice.change();
-        changed.set_phase(phase);
-        changed.waiting_until = None;
-        if phase == Phase::Paid
-            && let Some(notes) = &mut changed.notes
-        {
-            notes.reason = None; // It said why the invoice was not paid.
-        }
-        if matches!(phase, Phase::Paid | Phase::Cancelled) {
-            self.close_object(invoice);
-        }
-        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
-        self.end_lease_by_command(invoice);
+    if matches!(phase, Phase::Paid | Phase::Cancelled) {
+        close_object(cx, invoice);
     }
+    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    end_lease_by_command(cx, invoice);
 }

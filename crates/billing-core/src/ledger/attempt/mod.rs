@@ -14,7 +14,7 @@
 //! - `corrections.rs` has the commands with which workers and operators intervene.
 
 pub(super) mod attempts;
-mod corrections;
+pub(super) mod corrections;
 pub(super) mod invoices;
 pub(super) mod payments;
 mod self_check;

@@ -3,12 +3,13 @@
 
 use billing_leases::Attempt;
 
+use super::settle::check_key;
 use crate::command::RecordEntry;
 use crate::debt::StopReason;
 use crate::entry::EntryKind;
 use crate::ids::{AmountMinor, AttemptNumber, FencingToken, Reference};
-use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, ProviderObject};
 use crate::rejection::{Rejection, invalid};
@@ -36,46 +37,44 @@ impl ReportedAttempt {
     }
 }
 
-impl Ledger {
-    /// Refuses a wrong key, and a test payment on a live ledger.
-    pub(crate) fn check_entry(
-        &self,
-        known: Option<&Invoice>,
-        record: &RecordEntry,
-    ) -> Result<(), Rejection> {
-        let id = &record.invoice;
-        let is_payment = record.kind == EntryKind::Payment;
-        match &record.key {
-            Some(_) if !is_payment => {
-                return Err(invalid("idempotency_key", "empty, except for a payment"));
-            }
-            Some(key) => self.check_key(id, key)?,
-            None => {}
+/// Refuses a wrong key, and a test payment on a live ledger.
+pub(crate) fn check_entry(
+    cx: &Context,
+    known: Option<&Invoice>,
+    record: &RecordEntry,
+) -> Result<(), Rejection> {
+    let id = &record.invoice;
+    let is_payment = record.kind == EntryKind::Payment;
+    match &record.key {
+        Some(_) if !is_payment => {
+            return Err(invalid("idempotency_key", "empty, except for a payment"));
         }
-        if record.test && is_payment && self.extension.live.is_some() {
-            // A rehearsal on a copy of this ledger has the same keys.
-            let attempt = record
-                .key
-                .as_ref()
-                .and_then(|key| known?.attempt(key.number));
-            if attempt
-                .and_then(|attempt| attempt.terms.as_ref())
-                .is_none_or(|terms| terms.live)
-            {
-                return Err(invalid("test", "false: this ledger charges real money"));
-            }
-        }
-        Ok(())
+        Some(key) => check_key(cx, id, key)?,
+        None => {}
     }
-
-    /// Asks the workers to cancel the invoice's provider object, if it can still be paid.
-    pub(crate) fn close_object(&self, invoice: &mut InvoiceHandle) {
-        if self.has(Addition::ClosingObjects)
-            && rule!(ClosedInvoiceClosesObject)
-            && let Some(object) = invoice.payable_object()
+    if record.test && is_payment && cx.extension.live.is_some() {
+        // A rehearsal on a copy of this ledger has the same keys.
+        let attempt = record
+            .key
+            .as_ref()
+            .and_then(|key| known?.attempt(key.number));
+        if attempt
+            .and_then(|attempt| attempt.terms.as_ref())
+            .is_none_or(|terms| terms.live)
         {
-            invoice.change().extension.object_to_close = Some(object.id.clone());
+            return Err(invalid("test", "false: this ledger charges real money"));
         }
+    }
+    Ok(())
+}
+
+/// Asks the workers to cancel the invoice's provider object, if it can still be paid.
+pub(crate) fn close_object(cx: &Context, invoice: &mut InvoiceHandle) {
+    if cx.has(Addition::ClosingObjects)
+        && rule!(ClosedInvoiceClosesObject)
+        && let Some(object) = invoice.payable_object()
+    {
+        invoice.change().extension.object_to_close = Some(object.id.clone());
     }
 }
 

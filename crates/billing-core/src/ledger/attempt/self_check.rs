@@ -66,7 +66,7 @@ impl Ledger {
     ///
     /// Returns the violation, or None if the attempt may be charged. Also returns None if the
     /// command begins no attempt, or has not run because its invoice is archived.
-    pub(in crate::ledger) fn self_check(
+    pub(crate) fn self_check(
         &self,
         command_index: usize,
         command: &Command,

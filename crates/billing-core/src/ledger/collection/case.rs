@@ -1,19 +1,20 @@
 //! Decides how an invoice gets paid from here on, or why it needs a person. Every list, count, metric
-//! and event about that comes from [`Ledger::collection`]. Changes nothing, and no rule about money
+//! and event about that comes from [`case_of`]. Changes nothing, and no rule about money
 //! depends on it.
 
 use billing_account::Account;
 use billing_leases::Attempt;
 
-use super::workers::Workers;
+use super::workers::{Workers, running_workers};
 use crate::collection::{Collection, PersonReason, UnpaidCause};
 use crate::debt::StopReason;
 use crate::ids::WallTime;
-use crate::ledger::Ledger;
 use crate::ledger::attempt::attempts::MANUAL;
 use crate::ledger::legacy::Addition;
 use crate::ledger::money::next_step::step_outside_review;
+use crate::ledger::own_charge::state::{check_own_charges_allowed, own_due_at};
 use crate::ledger::query::ages::attempted_or_due_at;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::{
     APPLICATION_AWAITED_MS, OTHER_PAYMENT_AWAITED_MS, PENDING_OVERDUE_MS, REQUEST_DECLINES_MAX,
@@ -24,134 +25,132 @@ use crate::own_payment::{Pending, TrackedPayment};
 use crate::reply::InvoiceStatus;
 use crate::rule;
 
-impl Ledger {
-    /// Returns the invoice's case at the time `wall`, or None if it is finished or only leased.
-    pub(super) fn collection(
-        &self,
-        invoice: &Invoice,
-        workers: &Workers<'_>,
-        wall: WallTime,
-    ) -> Option<Collection> {
-        // A record that can be archived needs no person: see `fits_archive`.
-        if invoice.indexed.settled.is_some() || invoice.is_lease_only() {
-            return None;
-        }
-        if let Some(reason) = invoice.open_matter() {
-            return Some(Collection::NeedsPerson(reason));
-        }
-        let is_deferred = invoice.deferred_until() > wall
-            && invoice.unresolved_attempt().is_none()
-            && !(self.has(Addition::DeferredQuestions) && invoice.awaits_answer());
-        let case = match invoice.phase {
-            Phase::Paid | Phase::Cancelled => None,
-            Phase::Review(_) => Some(Collection::NeedsPerson(PersonReason::Question)),
-            // It becomes FAILED when its attempt ends.
-            Phase::Ready if invoice.extension.awaits_retry.is_some() => {
-                Some(Collection::NeedsPerson(PersonReason::MoneyReturned))
-            }
-            Phase::Ready if invoice.has_pending_payment() => Some(pending_case(invoice, wall)),
-            Phase::Ready | Phase::Failed if is_deferred => Some(Collection::NotDue {
-                due_at: invoice.not_before(),
-            }),
-            Phase::Failed => Some(failed_case(invoice, wall)),
-            Phase::Ready if invoice.has_own_charges() => Some(self.own_case(invoice, wall)),
-            Phase::Ready => Some(self.open_case(invoice, workers, wall)),
-        };
-        let needs_nobody = matches!(
-            case,
-            Some(Collection::Running | Collection::AwaitsApplication)
-        );
-        if needs_nobody && invoice.awaits_payment_for_version() {
-            return Some(Collection::NeedsPerson(PersonReason::InvoiceChanged));
-        }
-        case
+/// Returns the invoice's case at the time `wall`, or None if it is finished or only leased.
+pub(super) fn case_of(
+    cx: &Context,
+    invoice: &Invoice,
+    workers: &Workers<'_>,
+    wall: WallTime,
+) -> Option<Collection> {
+    // A record that can be archived needs no person: see `fits_archive`.
+    if invoice.indexed.settled.is_some() || invoice.is_lease_only() {
+        return None;
     }
+    if let Some(reason) = invoice.open_matter() {
+        return Some(Collection::NeedsPerson(reason));
+    }
+    let is_deferred = invoice.deferred_until() > wall
+        && invoice.unresolved_attempt().is_none()
+        && !(cx.has(Addition::DeferredQuestions) && invoice.awaits_answer());
+    let case = match invoice.phase {
+        Phase::Paid | Phase::Cancelled => None,
+        Phase::Review(_) => Some(Collection::NeedsPerson(PersonReason::Question)),
+        // It becomes FAILED when its attempt ends.
+        Phase::Ready if invoice.extension.awaits_retry.is_some() => {
+            Some(Collection::NeedsPerson(PersonReason::MoneyReturned))
+        }
+        Phase::Ready if invoice.has_pending_payment() => Some(pending_case(invoice, wall)),
+        Phase::Ready | Phase::Failed if is_deferred => Some(Collection::NotDue {
+            due_at: invoice.not_before(),
+        }),
+        Phase::Failed => Some(failed_case(invoice, wall)),
+        Phase::Ready if invoice.has_own_charges() => Some(own_case(cx, invoice, wall)),
+        Phase::Ready => Some(open_case(cx, invoice, workers, wall)),
+    };
+    let needs_nobody = matches!(
+        case,
+        Some(Collection::Running | Collection::AwaitsApplication)
+    );
+    if needs_nobody && invoice.awaits_payment_for_version() {
+        return Some(Collection::NeedsPerson(PersonReason::InvoiceChanged));
+    }
+    case
+}
 
-    /// Whether the invoice is listed for a person now.
-    pub(crate) fn needs_person(&self, invoice: &Invoice) -> bool {
-        let case = self.collection(invoice, &self.workers(), self.wall_earliest());
-        self.has(Addition::Collection) && case.and_then(Collection::reason).is_some()
-    }
+/// Whether the invoice is listed for a person now.
+pub(crate) fn needs_person(cx: &Context, invoice: &Invoice) -> bool {
+    let case = case_of(cx, invoice, &running_workers(cx), cx.wall_earliest());
+    cx.has(Addition::Collection) && case.and_then(Collection::reason).is_some()
+}
 
-    /// Returns the case of an open invoice that its application charges itself.
-    fn own_case(&self, invoice: &Invoice, wall: WallTime) -> Collection {
-        let looked_up = invoice
-            .unresolved_attempt()
-            .filter(|attempt| attempt.has_look_up());
-        let overdue = match looked_up {
-            Some(attempt) => {
-                (attempt.look_up_overdue_at() <= self.scalars.now).then_some(PersonReason::Stalled)
-            }
-            None => running_case(invoice, wall).reason(),
-        };
-        if let Some(reason) = invoice.obstacle(wall).or(overdue) {
-            return Collection::NeedsPerson(reason);
+/// Returns the case of an open invoice that its application charges itself.
+fn own_case(cx: &Context, invoice: &Invoice, wall: WallTime) -> Collection {
+    let looked_up = invoice
+        .unresolved_attempt()
+        .filter(|attempt| attempt.has_look_up());
+    let overdue = match looked_up {
+        Some(attempt) => {
+            (attempt.look_up_overdue_at() <= cx.scalars.now).then_some(PersonReason::Stalled)
         }
-        if invoice.is_leased() || looked_up.is_some() {
-            return Collection::Running;
-        }
-        if let Some(due_at) = self.own_due_at(invoice).filter(|due_at| *due_at > wall) {
-            return Collection::NotDue { due_at };
-        }
-        let is_waiting = invoice.chargeable_from() > self.scalars.now;
-        if !is_waiting && self.check_own_charges_allowed().is_err() {
-            return Collection::NeedsPerson(PersonReason::ChargesPaused);
-        }
-        application_case(invoice, wall)
+        None => running_case(invoice, wall).reason(),
+    };
+    if let Some(reason) = invoice.obstacle(wall).or(overdue) {
+        return Collection::NeedsPerson(reason);
     }
+    if invoice.is_leased() || looked_up.is_some() {
+        return Collection::Running;
+    }
+    if let Some(due_at) = own_due_at(cx, invoice).filter(|due_at| *due_at > wall) {
+        return Collection::NotDue { due_at };
+    }
+    let is_waiting = invoice.chargeable_from() > cx.scalars.now;
+    if !is_waiting && check_own_charges_allowed(cx).is_err() {
+        return Collection::NeedsPerson(PersonReason::ChargesPaused);
+    }
+    application_case(invoice, wall)
+}
 
-    /// Returns the case of an invoice that workers or its application may still charge.
-    fn open_case(&self, invoice: &Invoice, workers: &Workers<'_>, wall: WallTime) -> Collection {
-        let Some(submission) = &invoice.submission else {
-            return Collection::NeedsPerson(PersonReason::Question);
-        };
-        let attempt = invoice.unresolved_attempt();
-        // The ledger itself asks a person when a manual attempt stays unanswered.
-        let is_manual = attempt
-            .and_then(|attempt| attempt.terms.as_ref())
-            .is_some_and(|terms| terms.provider.as_str() == MANUAL);
-        if invoice.status() == InvoiceStatus::Waiting || is_manual {
-            return running_case(invoice, wall);
-        }
-        if attempt.is_none() && submission.due_at > wall {
-            let due_at = submission.due_at;
-            return Collection::NotDue { due_at };
-        }
-        if attempt.is_none() && invoice.waits_for_order() {
-            let lacks_method = invoice.lasting_obstacle() == Some(PersonReason::NoMethod);
-            if lacks_method && self.has(Addition::MissingMethods) {
-                return Collection::NeedsPerson(PersonReason::NoMethod);
-            }
-            return application_case(invoice, wall);
-        }
-        if let Some(reason) = invoice.obstacle(wall) {
-            return Collection::NeedsPerson(reason);
-        }
-        let wait_ms = self.scalars.now.ms_until(invoice.chargeable_from());
-        if wait_ms == 0
-            && let Some(reason) = workers.lack_for(invoice)
-        {
-            return Collection::NeedsPerson(reason);
-        }
-        // A hold for a debit that a restore has lost lasts until a worker sees the outcome.
-        let is_held = invoice.extension.stop_reason == Some(StopReason::PaymentRunning);
-        if is_held && workers.lack_for(invoice) == Some(PersonReason::NoWorker) {
-            return Collection::NeedsPerson(PersonReason::NoWorker);
-        }
-        if invoice.is_leased() || attempt.is_some() || invoice.awaits_other_payment() {
-            return running_case(invoice, wall);
-        }
-        // A worker may keep its session and claim nothing, or give the invoice back without a word.
-        let ignored_ms = invoice
-            .chargeable_from()
-            .ms_until(self.scalars.now)
-            .min(invoice.not_before().ms_until(wall));
-        if ignored_ms >= STALLED_AFTER_MS {
-            return Collection::NeedsPerson(PersonReason::NoWorker);
-        }
-        let at = self.wall_earliest().plus(wait_ms);
-        Collection::Scheduled { at }
+/// Returns the case of an invoice that workers or its application may still charge.
+fn open_case(cx: &Context, invoice: &Invoice, workers: &Workers<'_>, wall: WallTime) -> Collection {
+    let Some(submission) = &invoice.submission else {
+        return Collection::NeedsPerson(PersonReason::Question);
+    };
+    let attempt = invoice.unresolved_attempt();
+    // The ledger itself asks a person when a manual attempt stays unanswered.
+    let is_manual = attempt
+        .and_then(|attempt| attempt.terms.as_ref())
+        .is_some_and(|terms| terms.provider.as_str() == MANUAL);
+    if invoice.status() == InvoiceStatus::Waiting || is_manual {
+        return running_case(invoice, wall);
     }
+    if attempt.is_none() && submission.due_at > wall {
+        let due_at = submission.due_at;
+        return Collection::NotDue { due_at };
+    }
+    if attempt.is_none() && invoice.waits_for_order() {
+        let lacks_method = invoice.lasting_obstacle() == Some(PersonReason::NoMethod);
+        if lacks_method && cx.has(Addition::MissingMethods) {
+            return Collection::NeedsPerson(PersonReason::NoMethod);
+        }
+        return application_case(invoice, wall);
+    }
+    if let Some(reason) = invoice.obstacle(wall) {
+        return Collection::NeedsPerson(reason);
+    }
+    let wait_ms = cx.scalars.now.ms_until(invoice.chargeable_from());
+    if wait_ms == 0
+        && let Some(reason) = workers.lack_for(invoice)
+    {
+        return Collection::NeedsPerson(reason);
+    }
+    // A hold for a debit that a restore has lost lasts until a worker sees the outcome.
+    let is_held = invoice.extension.stop_reason == Some(StopReason::PaymentRunning);
+    if is_held && workers.lack_for(invoice) == Some(PersonReason::NoWorker) {
+        return Collection::NeedsPerson(PersonReason::NoWorker);
+    }
+    if invoice.is_leased() || attempt.is_some() || invoice.awaits_other_payment() {
+        return running_case(invoice, wall);
+    }
+    // A worker may keep its session and claim nothing, or give the invoice back without a word.
+    let ignored_ms = invoice
+        .chargeable_from()
+        .ms_until(cx.scalars.now)
+        .min(invoice.not_before().ms_until(wall));
+    if ignored_ms >= STALLED_AFTER_MS {
+        return Collection::NeedsPerson(PersonReason::NoWorker);
+    }
+    let at = cx.wall_earliest().plus(wait_ms);
+    Collection::Scheduled { at }
 }
 
 /// A payment runs, unless its attempt has stayed unresolved for too long after its key's last use.

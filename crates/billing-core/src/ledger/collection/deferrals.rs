@@ -5,76 +5,75 @@
 use crate::collection::Deferral;
 use crate::day::Day;
 use crate::ids::WallTime;
-use crate::ledger::Ledger;
+use crate::ledger::orders::requests::end_request;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::{DEFERRAL_DAYS_MAX, DEFERRAL_NOTE_BYTES_MAX};
 use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
 
-impl Ledger {
-    /// Sets the deferral of an unsettled invoice, or lifts it. A repeat changes nothing.
-    pub(in crate::ledger) fn defer(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        deferral: Option<&Deferral>,
-    ) -> Result<Reply, Rejection> {
-        if invoice.extension.deferral.as_deref() == deferral {
-            return invoice.status_reply();
-        }
-        let words = match deferral {
-            Some(deferral) => {
-                self.check_deferral(invoice, deferral)?;
-                format!(
-                    "the charge was deferred until {}: {}",
-                    deferral.day, deferral.note
-                )
-            }
-            None => "the deferral was lifted".to_owned(),
-        };
-        let changed = invoice.change();
-        changed.extension.deferral = deferral.cloned().map(Box::new);
-        // The time for which workers have left the invoice alone counts from here.
-        if changed.unresolved_attempt().is_none() {
-            changed.next_try = changed.next_try.max(self.scalars.now);
-        }
-        self.audit_decision(&invoice.id, &words);
-        // The caller of a request that still waits expects no charge weeks later.
-        if deferral.is_some() && invoice.phase == Phase::Ready {
-            self.end_request(invoice);
-        }
-        invoice.status_reply()
+/// Sets the deferral of an unsettled invoice, or lifts it. A repeat changes nothing.
+pub(crate) fn defer(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    deferral: Option<&Deferral>,
+) -> Result<Reply, Rejection> {
+    if invoice.extension.deferral.as_deref() == deferral {
+        return invoice.status_reply();
     }
+    let words = match deferral {
+        Some(deferral) => {
+            check_deferral(cx, invoice, deferral)?;
+            format!(
+                "the charge was deferred until {}: {}",
+                deferral.day, deferral.note
+            )
+        }
+        None => "the deferral was lifted".to_owned(),
+    };
+    let changed = invoice.change();
+    changed.extension.deferral = deferral.cloned().map(Box::new);
+    // The time for which workers have left the invoice alone counts from here.
+    if changed.unresolved_attempt().is_none() {
+        changed.next_try = changed.next_try.max(cx.scalars.now);
+    }
+    cx.audit_decision(&invoice.id, &words);
+    // The caller of a request that still waits expects no charge weeks later.
+    if deferral.is_some() && invoice.phase == Phase::Ready {
+        end_request(cx, invoice);
+    }
+    invoice.status_reply()
+}
 
-    fn check_deferral(&self, invoice: &Invoice, deferral: &Deferral) -> Result<(), Rejection> {
-        if invoice.submission.is_none() {
-            let invoice = invoice.id.clone();
-            return Err(Rejection::NotSubmitted { invoice });
-        }
-        if invoice.is_settled() {
-            return Err(Rejection::WrongStatus {
-                invoice: invoice.id.clone(),
-                status: invoice.status(),
-                wanted: "unpaid".into(),
-            });
-        }
-        // No time zone is a whole day from UTC.
-        let day_in_utc = Day::of(deferral.until);
-        if ![deferral.day, deferral.day.minus(1)].contains(&day_in_utc) {
-            return Err(invalid("until", "the beginning of the day"));
-        }
-        let wall = self.wall_earliest();
-        if deferral.until <= wall || day_in_utc.minus(DEFERRAL_DAYS_MAX) > Day::of(wall) {
-            return Err(invalid("until", "after today, and at most a year ahead"));
-        }
-        if deferral.note.as_str().len() > DEFERRAL_NOTE_BYTES_MAX {
-            return Err(invalid(
-                "note",
-                format!("at most {DEFERRAL_NOTE_BYTES_MAX} bytes"),
-            ));
-        }
-        Ok(())
+fn check_deferral(cx: &Context, invoice: &Invoice, deferral: &Deferral) -> Result<(), Rejection> {
+    if invoice.submission.is_none() {
+        let invoice = invoice.id.clone();
+        return Err(Rejection::NotSubmitted { invoice });
     }
+    if invoice.is_settled() {
+        return Err(Rejection::WrongStatus {
+            invoice: invoice.id.clone(),
+            status: invoice.status(),
+            wanted: "unpaid".into(),
+        });
+    }
+    // No time zone is a whole day from UTC.
+    let day_in_utc = Day::of(deferral.until);
+    if ![deferral.day, deferral.day.minus(1)].contains(&day_in_utc) {
+        return Err(invalid("until", "the beginning of the day"));
+    }
+    let wall = cx.wall_earliest();
+    if deferral.until <= wall || day_in_utc.minus(DEFERRAL_DAYS_MAX) > Day::of(wall) {
+        return Err(invalid("until", "after today, and at most a year ahead"));
+    }
+    if deferral.note.as_str().len() > DEFERRAL_NOTE_BYTES_MAX {
+        return Err(invalid(
+            "note",
+            format!("at most {DEFERRAL_NOTE_BYTES_MAX} bytes"),
+        ));
+    }
+    Ok(())
 }
 
 impl Invoice {

@@ -9,6 +9,7 @@ use crate::command::finding::{
 };
 use crate::ids::{Detail, InvoiceId, Reference};
 use crate::ledger::Ledger;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::state::Invoice;
 use crate::limits::{
     FINDING_PAYMENTS_MAX, FINDINGS_MAX, FINDINGS_WITHOUT_INVOICE_MAX, UNCHARGED_ROWS_MAX,
@@ -21,7 +22,7 @@ impl Ledger {
     /// Returns the open findings, the oldest first.
     #[must_use]
     pub fn findings(&self) -> &[OpenFinding] {
-        self.extension.findings.as_deref().unwrap_or_default()
+        self.cx.extension.findings.as_deref().unwrap_or_default()
     }
 
     /// Whether an invoice of the ledger shows this finding. Readers must show the others apart.
@@ -32,42 +33,41 @@ impl Ledger {
             invoice.extension.has_finding.is_some() && !invoice.is_lease_only()
         })
     }
+}
 
-    /// Returns the words of an invoice's findings.
-    pub(super) fn finding_details(&self, invoice: &Invoice) -> Vec<Detail> {
-        if invoice.extension.has_finding.is_none() {
-            return Vec::new();
-        }
-        let findings = self.findings_of(&invoice.id);
-        findings.map(|finding| finding.detail.clone()).collect()
+/// Returns the words of an invoice's findings.
+pub(super) fn finding_details(cx: &Context, invoice: &Invoice) -> Vec<Detail> {
+    if invoice.extension.has_finding.is_none() {
+        return Vec::new();
     }
+    let findings = findings_of(cx, &invoice.id);
+    findings.map(|finding| finding.detail.clone()).collect()
+}
 
-    /// Returns the payments that an invoice's findings at a provider name.
-    pub(super) fn found_payments(&self, invoice: &Invoice) -> Vec<Reference> {
-        if invoice.extension.has_finding.is_none() {
-            return Vec::new();
-        }
-        self.findings_of(&invoice.id)
-            .filter(|finding| matches!(finding.key.side, ComparedSide::Provider(_)))
-            .flat_map(|finding| finding.payments.iter().cloned())
-            .collect()
+/// Returns the payments that an invoice's findings at a provider name.
+pub(super) fn found_payments(cx: &Context, invoice: &Invoice) -> Vec<Reference> {
+    if invoice.extension.has_finding.is_none() {
+        return Vec::new();
     }
+    findings_of(cx, &invoice.id)
+        .filter(|finding| matches!(finding.key.side, ComparedSide::Provider(_)))
+        .flat_map(|finding| finding.payments.iter().cloned())
+        .collect()
+}
 
-    /// Returns the open findings about an invoice, one for each side.
-    fn findings_of<'a>(&'a self, id: &'a InvoiceId) -> impl Iterator<Item = &'a Finding> {
-        self.extension
-            .findings
-            .iter()
-            .flatten()
-            .map(|open| &open.finding)
-            .filter(move |finding| finding.key.subject.invoice() == Some(id))
-    }
+/// Returns the open findings about an invoice, one for each side.
+fn findings_of<'a>(cx: &'a Context, id: &'a InvoiceId) -> impl Iterator<Item = &'a Finding> {
+    cx.extension
+        .findings
+        .iter()
+        .flatten()
+        .map(|open| &open.finding)
+        .filter(move |finding| finding.key.subject.invoice() == Some(id))
+}
 
+impl Ledger {
     /// Adds a finding, or replaces the finding with its key. Refuses a new one that has no room.
-    pub(in crate::ledger) fn report_finding(
-        &mut self,
-        finding: &Finding,
-    ) -> Result<Reply, Rejection> {
+    pub(crate) fn report_finding(&mut self, finding: &Finding) -> Result<Reply, Rejection> {
         if finding.payments.len() > FINDING_PAYMENTS_MAX {
             let bound = format!("at most {FINDING_PAYMENTS_MAX}");
             return Err(invalid("payment_ids", bound));
@@ -81,9 +81,9 @@ impl Ledger {
         }
         let mut reported = OpenFinding {
             finding: finding.clone(),
-            reported_at: self.scalars.wall,
+            reported_at: self.cx.scalars.wall,
         };
-        let findings = self.extension.findings.get_or_insert_default();
+        let findings = self.cx.extension.findings.get_or_insert_default();
         if let Some(before) = known.and_then(|at| findings.get_mut(at)) {
             reported.finding.since = finding.since.min(before.finding.since);
             *before = reported;
@@ -95,12 +95,12 @@ impl Ledger {
     }
 
     /// Removes a finding, unless it has a newer report than the sender knows.
-    pub(in crate::ledger) fn end_finding(&mut self, end: &EndFinding) -> Reply {
-        if let Some(findings) = &mut self.extension.findings {
+    pub(crate) fn end_finding(&mut self, end: &EndFinding) -> Reply {
+        if let Some(findings) = &mut self.cx.extension.findings {
             findings
                 .retain(|open| open.finding.key != end.key || open.reported_at != end.reported_at);
         }
-        self.extension.findings.take_if(|left| left.is_empty());
+        self.cx.extension.findings.take_if(|left| left.is_empty());
         self.flag_invoice(&end.key.subject);
         Reply::Done
     }
@@ -133,7 +133,7 @@ impl Ledger {
             return;
         };
         let id = invoice.id.clone();
-        let has_finding = !invoice.is_lease_only() && self.findings_of(&id).next().is_some();
+        let has_finding = !invoice.is_lease_only() && findings_of(&self.cx, &id).next().is_some();
         if has_finding != invoice.extension.has_finding.is_some() {
             self.with_existing_invoice(&id, |_, invoice| {
                 invoice.change().extension.has_finding = has_finding.then_some(());

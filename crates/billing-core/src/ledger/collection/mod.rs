@@ -14,14 +14,14 @@
 //! - `repeats.rs` asks an operator about a job's calls that got the payment of another call.
 
 mod announce;
-mod case;
+pub(super) mod case;
 pub(super) mod causes;
-mod deferrals;
-mod failed_refunds;
+pub(super) mod deferrals;
+pub(super) mod failed_refunds;
 mod findings;
-mod late_returns;
-mod new_method;
-mod reads;
-mod refused_begins;
-mod repeats;
-mod workers;
+pub(super) mod late_returns;
+pub(super) mod new_method;
+pub(super) mod reads;
+pub(super) mod refused_begins;
+pub(super) mod repeats;
+pub(super) mod workers;

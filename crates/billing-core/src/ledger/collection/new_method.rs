@@ -6,7 +6,7 @@ use crate::audit::AuditEvent;
 use crate::collection::{TriedMethods, UnpaidCause};
 use crate::command::RetryWithNewMethod;
 use crate::ids::{Evidence, FencingToken, MethodId, WallTime};
-use crate::ledger::Ledger;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::{NEW_METHOD_AWAITED_MS, TRIED_METHODS_MAX};
@@ -14,39 +14,37 @@ use crate::order::{Order, OrderStage};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
 
-impl Ledger {
-    /// Makes the invoice due with its whole schedule, if it awaits a new method and has not tried
-    /// this one. Replies with its status in any case.
-    ///
-    /// For example, an expired card has left 80 FAILED, and the customer saves another card a week
-    /// later.
-    pub(in crate::ledger) fn retry_with_new_method(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        retry: &RetryWithNewMethod,
-    ) -> Result<Reply, Rejection> {
-        let tried = invoice.awaits_new_method(self.wall_latest());
-        if tried.is_none_or(|tried| tried.methods.contains(&retry.method)) {
-            return invoice.status_reply();
-        }
-        let reason = Evidence::new("the customer has another payment method").ok();
-        let what = if invoice.phase == Phase::Failed {
-            AuditEvent::Requeued { reason }
-        } else {
-            AuditEvent::RetriedNow { reason }
-        };
-        let changed = invoice.change();
-        changed.set_phase(Phase::Ready);
-        changed.retries = 0;
-        changed.next_try = self.scalars.now;
-        changed.extension.early_attempts = None;
-        changed.extension.unpaid = None;
-        if let Some(tried) = &mut changed.extension.tried_methods {
-            tried.methods.push(retry.method.clone());
-        }
-        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
-        invoice.status_reply()
+/// Makes the invoice due with its whole schedule, if it awaits a new method and has not tried
+/// this one. Replies with its status in any case.
+///
+/// For example, an expired card has left 80 FAILED, and the customer saves another card a week
+/// later.
+pub(crate) fn retry_with_new_method(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    retry: &RetryWithNewMethod,
+) -> Result<Reply, Rejection> {
+    let tried = invoice.awaits_new_method(cx.wall_latest());
+    if tried.is_none_or(|tried| tried.methods.contains(&retry.method)) {
+        return invoice.status_reply();
     }
+    let reason = Evidence::new("the customer has another payment method").ok();
+    let what = if invoice.phase == Phase::Failed {
+        AuditEvent::Requeued { reason }
+    } else {
+        AuditEvent::RetriedNow { reason }
+    };
+    let changed = invoice.change();
+    changed.set_phase(Phase::Ready);
+    changed.retries = 0;
+    changed.next_try = cx.scalars.now;
+    changed.extension.early_attempts = None;
+    changed.extension.unpaid = None;
+    if let Some(tried) = &mut changed.extension.tried_methods {
+        tried.methods.push(retry.method.clone());
+    }
+    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    invoice.status_reply()
 }
 
 impl Invoice {

@@ -3,48 +3,56 @@
 //! All reads use the ledger's own wall time, so they agree. That time stands still in an idle
 //! cluster, until the leader finds with [`Ledger::unannounced`] that it makes a difference.
 
+use super::announce::has_news;
+use super::case::case_of;
+use super::findings::{finding_details, found_payments};
+use super::workers::running_workers;
 use crate::collection::{
     Collection, CollectionFilter, CollectionView, PersonReason, Unfinished, UnpaidCause,
 };
 use crate::ids::{InvoiceId, WallTime};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
+use crate::ledger::legacy::either::next_step_for_readers;
+use crate::ledger::own_charge::view::own_charge_view;
+use crate::ledger::query::reads::scan;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::state::Invoice;
 use crate::reply::{InvoiceView, ScanPage};
 use crate::sums_question::OpenMatters;
 use crate::unnamed;
 
-impl Ledger {
-    /// Returns what clients see of the invoice's collection, or None until the upgrade that begins
-    /// to record its causes.
-    pub(crate) fn collection_view(&self, invoice: &Invoice) -> Option<CollectionView> {
-        self.has(Addition::Collection).then(|| {
-            let case = self.collection(invoice, &self.workers(), self.wall_earliest());
-            let mut view = CollectionView::new(case);
-            view.unpaid = invoice.extension.unpaid;
-            view.retried_at = invoice.extension.retried_at;
-            view.tried_methods = invoice.awaits_new_method(self.wall_latest()).cloned();
-            view.findings = self.finding_details(invoice);
-            view.found_payments = self.found_payments(invoice);
-            view.own_charge = self.own_charge_view(invoice);
-            view.deferral = invoice
-                .extension
-                .deferral
-                .as_deref()
-                .filter(|deferral| deferral.until > self.wall_earliest() && !invoice.is_settled())
-                .cloned();
-            view.failed_refunds = invoice.extension.failed_refunds.clone().unwrap_or_default();
-            view
-        })
-    }
+/// Returns what clients see of the invoice's collection, or None until the upgrade that begins
+/// to record its causes.
+pub(crate) fn collection_view(cx: &Context, invoice: &Invoice) -> Option<CollectionView> {
+    cx.has(Addition::Collection).then(|| {
+        let case = case_of(cx, invoice, &running_workers(cx), cx.wall_earliest());
+        let mut view = CollectionView::new(case);
+        view.unpaid = invoice.extension.unpaid;
+        view.retried_at = invoice.extension.retried_at;
+        view.tried_methods = invoice.awaits_new_method(cx.wall_latest()).cloned();
+        view.findings = finding_details(cx, invoice);
+        view.found_payments = found_payments(cx, invoice);
+        view.own_charge = own_charge_view(cx, invoice);
+        view.deferral = invoice
+            .extension
+            .deferral
+            .as_deref()
+            .filter(|deferral| deferral.until > cx.wall_earliest() && !invoice.is_settled())
+            .cloned();
+        view.failed_refunds = invoice.extension.failed_refunds.clone().unwrap_or_default();
+        view
+    })
+}
 
+impl Ledger {
     /// Returns one item for each record in memory, in no order: the invoice, or None if it is
     /// finished. So a caller can pause after a fixed amount of work. Call it on a copy of the ledger.
     pub fn unfinished(&self) -> impl Iterator<Item = Option<Unfinished<'_>>> {
-        let workers = self.workers();
+        let workers = running_workers(&self.cx);
         self.invoices.plain_values().map(move |invoice| {
             let invoice = invoice?;
-            let case = self.collection(invoice, &workers, self.wall_earliest())?;
+            let case = case_of(&self.cx, invoice, &workers, self.cx.wall_earliest())?;
             let mut unfinished = Unfinished::new(&invoice.id, case, invoice.balance().due);
             unfinished.awaits_customer_since = case
                 .reason()
@@ -67,7 +75,7 @@ impl Ledger {
         let matters = OpenMatters {
             has_unnamed_payment: is_held
                 && reason.is_some_and(|reason| !unnamed::payments_in(reason.as_str()).is_empty()),
-            step: self.next_step_for_readers(invoice).map(|step| step.kind),
+            step: next_step_for_readers(self, invoice).map(|step| step.kind),
             has_finding: invoice.extension.has_finding.is_some(),
             is_changed: invoice.asks_about_version()
                 && invoice.open_matter() == Some(PersonReason::InvoiceChanged),
@@ -86,12 +94,12 @@ impl Ledger {
         &self,
         wall: WallTime,
     ) -> impl Iterator<Item = Option<(&InvoiceId, Option<Collection>)>> {
-        let workers = self.workers();
-        let wall = wall.max(self.wall_earliest());
+        let workers = running_workers(&self.cx);
+        let wall = wall.max(self.cx.wall_earliest());
         self.invoices.plain_values().map(move |invoice| {
             let invoice = invoice?;
-            let case = self.collection(invoice, &workers, wall);
-            self.has_news(invoice, case).then_some((&invoice.id, case))
+            let case = case_of(&self.cx, invoice, &workers, wall);
+            has_news(&self.cx, invoice, case).then_some((&invoice.id, case))
         })
     }
 
@@ -100,15 +108,20 @@ impl Ledger {
     pub fn is_due_later(&self, id: &InvoiceId) -> bool {
         self.invoices
             .peek(id)
-            .is_some_and(|invoice| invoice.not_before() > self.wall_earliest())
+            .is_some_and(|invoice| invoice.not_before() > self.cx.wall_earliest())
     }
 
     /// Returns a function that says why an invoice in memory needs a person, if it does.
     pub fn person_reasons(&self) -> impl Fn(&InvoiceId) -> Option<PersonReason> {
-        let workers = self.workers();
+        let workers = running_workers(&self.cx);
         move |id| {
-            self.collection(self.invoices.get_plain(id)?, &workers, self.wall_earliest())?
-                .reason()
+            case_of(
+                &self.cx,
+                self.invoices.get_plain(id)?,
+                &workers,
+                self.cx.wall_earliest(),
+            )?
+            .reason()
         }
     }
 
@@ -121,17 +134,18 @@ impl Ledger {
         after: Option<&InvoiceId>,
         limit: usize,
     ) -> ScanPage<InvoiceView> {
-        let workers = self.workers();
+        let workers = running_workers(&self.cx);
         let matches = |invoice: &Invoice| match filter {
-            CollectionFilter::NeedsPerson(wanted) => self
-                .collection(invoice, &workers, self.wall_earliest())
-                .and_then(Collection::reason)
-                .is_some_and(|reason| wanted.is_none_or(|wanted| wanted == reason)),
+            CollectionFilter::NeedsPerson(wanted) => {
+                case_of(&self.cx, invoice, &workers, self.cx.wall_earliest())
+                    .and_then(Collection::reason)
+                    .is_some_and(|reason| wanted.is_none_or(|wanted| wanted == reason))
+            }
             CollectionFilter::AwaitsNewMethod => {
-                invoice.awaits_new_method(self.wall_latest()).is_some()
+                invoice.awaits_new_method(self.cx.wall_latest()).is_some()
             }
         };
-        self.scan(self.ids_after(after), limit, |id| {
+        scan(self.ids_after(after), limit, |id| {
             let invoice = self.invoices.get_plain(id)?;
             matches(invoice).then(|| self.view(invoice))
         })

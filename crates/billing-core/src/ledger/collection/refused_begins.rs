@@ -5,6 +5,7 @@ use crate::ids::WallTime;
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::own_charge::request::Begin;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::limits::{APPLICATION_AWAITED_MS, BEGINS_REFUSED_MS};
@@ -17,40 +18,40 @@ impl Ledger {
     /// Returns when an application has last called Begin, for any invoice.
     #[must_use]
     pub fn last_begin_at(&self) -> Option<WallTime> {
-        self.extension.last_begin_at
+        self.cx.extension.last_begin_at
     }
+}
 
-    /// Notes a Begin as a call of the application. `refusal` is None if it has got a permission.
-    pub(crate) fn note_answer_to_begin(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        begin: &Begin<'_>,
-        refusal: Option<&OwnChargeState>,
-    ) {
-        if !self.has(Addition::RefusedBegins) {
-            return;
-        }
-        let wall = self.wall_earliest();
-        self.extension.last_begin_at = Some(wall);
-        if !invoice.is_open_debt() {
-            return;
-        }
-        // Another instance may hold the lease only to be refused too.
-        let is_held = matches!(refusal, Some(OwnChargeState::Held { .. }));
-        let cause = refusal.and_then(|state| lasting_cause(begin, state));
-        let before = invoice.refused_begins();
-        let refused = cause.map(|cause| RefusedBegins {
-            cause,
-            since: before.map_or(wall, |before| before.since.min(wall)),
-            is_repeated: before.is_some(),
-        });
-        if !is_held && refused.as_ref() != invoice.extension.refused_begins.as_deref() {
-            invoice.change().extension.refused_begins = refused.map(Box::new);
-        }
-        let called_at = invoice.extension.called_at.unwrap_or_default();
-        if called_at.ms_until(wall) >= CALL_PRECISION_MS {
-            invoice.change().extension.called_at = Some(wall);
-        }
+/// Notes a Begin as a call of the application. `refusal` is None if it has got a permission.
+pub(crate) fn note_answer_to_begin(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    begin: &Begin<'_>,
+    refusal: Option<&OwnChargeState>,
+) {
+    if !cx.has(Addition::RefusedBegins) {
+        return;
+    }
+    let wall = cx.wall_earliest();
+    cx.extension.last_begin_at = Some(wall);
+    if !invoice.is_open_debt() {
+        return;
+    }
+    // Another instance may hold the lease only to be refused too.
+    let is_held = matches!(refusal, Some(OwnChargeState::Held { .. }));
+    let cause = refusal.and_then(|state| lasting_cause(begin, state));
+    let before = invoice.refused_begins();
+    let refused = cause.map(|cause| RefusedBegins {
+        cause,
+        since: before.map_or(wall, |before| before.since.min(wall)),
+        is_repeated: before.is_some(),
+    });
+    if !is_held && refused.as_ref() != invoice.extension.refused_begins.as_deref() {
+        invoice.change().extension.refused_begins = refused.map(Box::new);
+    }
+    let called_at = invoice.extension.called_at.unwrap_or_default();
+    if called_at.ms_until(wall) >= CALL_PRECISION_MS {
+        invoice.change().extension.called_at = Some(wall);
     }
 }
 

@@ -9,7 +9,7 @@ use crate::audit::AuditEvent;
 use crate::command::ReportRepeat;
 use crate::debt::{InvoiceNextStep, NextStepKind};
 use crate::ids::FencingToken;
-use crate::ledger::Ledger;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::limits::{REPEAT_KEYS_MAX, REPEATS_KEPT_MAX};
@@ -17,58 +17,56 @@ use crate::order::UncheckedRepeats;
 use crate::rejection::Rejection;
 use crate::reply::Reply;
 
-impl Ledger {
-    /// Records a repeat with other metadata, so that the invoice needs a person. A repeat that the
-    /// invoice knows changes nothing, even after an operator has accepted it.
-    pub(in crate::ledger) fn report_repeat(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        report: &ReportRepeat,
-    ) -> Result<Reply, Rejection> {
-        let known = invoice.extension.repeats.as_deref();
-        if known.is_some_and(|repeats| repeats.digests.contains(&report.digest)) {
-            return invoice.status_reply();
-        }
-        let repeats = invoice.change().extension.repeats.get_or_insert_default();
-        if repeats.digests.len() >= REPEATS_KEPT_MAX {
-            repeats.digests.remove(0);
-        }
-        repeats.digests.push(report.digest);
-        repeats.count = repeats.count.saturating_add(1);
-        let earlier = repeats.unchecked.take();
-        let mut keys = earlier.map_or_else(Vec::new, |earlier| earlier.keys);
-        for key in &report.keys {
-            if !keys.contains(key) && keys.len() < REPEAT_KEYS_MAX {
-                keys.push(key.clone());
-            }
-        }
-        repeats.unchecked = Some(UncheckedRepeats {
-            payment: report.payment.clone(),
-            keys,
-        });
-        let what = AuditEvent::RepeatDiffered {
-            payment: report.payment.clone(),
-            keys: report.keys.clone(),
-        };
-        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
-        invoice.status_reply()
+/// Records a repeat with other metadata, so that the invoice needs a person. A repeat that the
+/// invoice knows changes nothing, even after an operator has accepted it.
+pub(crate) fn report_repeat(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    report: &ReportRepeat,
+) -> Result<Reply, Rejection> {
+    let known = invoice.extension.repeats.as_deref();
+    if known.is_some_and(|repeats| repeats.digests.contains(&report.digest)) {
+        return invoice.status_reply();
     }
+    let repeats = invoice.change().extension.repeats.get_or_insert_default();
+    if repeats.digests.len() >= REPEATS_KEPT_MAX {
+        repeats.digests.remove(0);
+    }
+    repeats.digests.push(report.digest);
+    repeats.count = repeats.count.saturating_add(1);
+    let earlier = repeats.unchecked.take();
+    let mut keys = earlier.map_or_else(Vec::new, |earlier| earlier.keys);
+    for key in &report.keys {
+        if !keys.contains(key) && keys.len() < REPEAT_KEYS_MAX {
+            keys.push(key.clone());
+        }
+    }
+    repeats.unchecked = Some(UncheckedRepeats {
+        payment: report.payment.clone(),
+        keys,
+    });
+    let what = AuditEvent::RepeatDiffered {
+        payment: report.payment.clone(),
+        keys: report.keys.clone(),
+    };
+    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    invoice.status_reply()
+}
 
-    /// Ends the need for a person, because an operator has checked the repeats so far. Changes
-    /// nothing unless the ledger asks.
-    pub(in crate::ledger) fn accept_repeats(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-    ) -> Result<Reply, Rejection> {
-        if invoice.unchecked_repeats().is_some()
-            && let Some(repeats) = &mut invoice.change().extension.repeats
-        {
-            repeats.unchecked = None;
-            let what = AuditEvent::RepeatsAccepted;
-            self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
-        }
-        invoice.status_reply()
+/// Ends the need for a person, because an operator has checked the repeats so far. Changes
+/// nothing unless the ledger asks.
+pub(crate) fn accept_repeats(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+) -> Result<Reply, Rejection> {
+    if invoice.unchecked_repeats().is_some()
+        && let Some(repeats) = &mut invoice.change().extension.repeats
+    {
+        repeats.unchecked = None;
+        let what = AuditEvent::RepeatsAccepted;
+        cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
     }
+    invoice.status_reply()
 }
 
 impl Invoice {

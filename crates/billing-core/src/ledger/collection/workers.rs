@@ -4,8 +4,8 @@
 use crate::collection::{PersonReason, WorkerGroup};
 use crate::command::{ClaimWork, ProviderAccount};
 use crate::ids::{ProviderId, SessionId, SourceId};
-use crate::ledger::Ledger;
-use crate::ledger::lease::claims::ServedLanes;
+use crate::ledger::lease::claims::{ServedLanes, lanes_served_by};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::state::{Invoice, Lane};
 use crate::limits::{WORKER_GROUPS_MAX, WORKER_SESSIONS_MAX};
 
@@ -13,7 +13,7 @@ use crate::limits::{WORKER_GROUPS_MAX, WORKER_SESSIONS_MAX};
 pub(super) struct Workers<'a> {
     /// For each group: the invoices that it can charge, and whether its provider is paused.
     groups: Vec<(ServedLanes, bool)>,
-    ledger: &'a Ledger,
+    cx: &'a Context,
 }
 
 impl Workers<'_> {
@@ -26,8 +26,8 @@ impl Workers<'_> {
             .iter()
             .filter(|(served, _)| served.contains(&lane));
         let is_any_able = able.clone().next().is_some();
-        let is_paused = !self.ledger.charges_allowed()
-            || self.ledger.charges_paused.is_some()
+        let is_paused = !self.cx.scalars.charges_allowed
+            || self.cx.charges_paused.is_some()
             || (is_any_able && able.all(|(_, is_paused)| *is_paused));
         if is_paused {
             Some(PersonReason::ChargesPaused)
@@ -53,78 +53,76 @@ fn lane_needed(invoice: &Invoice) -> Lane {
     lane
 }
 
-impl Ledger {
-    pub(super) fn workers(&self) -> Workers<'_> {
-        let is_paused = |provider: &ProviderId| self.paused.contains_key(provider);
-        let groups = self
-            .extension
-            .workers
-            .iter()
-            .flatten()
-            .filter(|group| group.sessions.iter().any(|id| self.sessions.is_open(*id)))
-            .map(|group| {
-                let account = group.account.as_ref();
-                (
-                    self.lanes_served_by(account, group.source.as_ref()),
-                    // A worker that names no account may use any provider.
-                    account.map_or(!self.paused.is_empty(), |own| is_paused(&own.provider)),
-                )
-            });
-        Workers {
-            groups: groups.collect(),
-            ledger: self,
-        }
-    }
-
-    /// Whether [`Ledger::note_worker`] would add this session.
-    pub(in crate::ledger) fn would_note_worker(
-        &self,
-        session: SessionId,
-        account: Option<&ProviderAccount>,
-        source: Option<&SourceId>,
-    ) -> bool {
-        let open_sessions = |group: &WorkerGroup| {
-            let is_open = |id: &&SessionId| self.sessions.is_open(**id);
-            group.sessions.iter().filter(is_open).count()
-        };
-        let mut groups = self
-            .extension
-            .workers
-            .iter()
-            .flatten()
-            .filter(|group| open_sessions(group) > 0);
-        let has_room = groups.clone().count() < WORKER_GROUPS_MAX;
-        let own = groups
-            .find(|group| group.account.as_ref() == account && group.source.as_ref() == source);
-        own.map_or(has_room, |group| {
-            open_sessions(group) < WORKER_SESSIONS_MAX && !group.sessions.contains(&session)
-        })
-    }
-
-    /// Notes that a worker has claimed under this open session, and forgets the ended sessions. A
-    /// worker that finds no room is noted at a later claim.
-    pub(super) fn note_worker(&mut self, session: SessionId, work: Option<&ClaimWork>) {
-        let account = work.map(|work| &work.account);
-        let source = work.and_then(|work| work.source.as_ref());
-        let groups = self.extension.workers.get_or_insert_default();
-        groups.retain_mut(|group| {
-            group.sessions.retain(|id| self.sessions.is_open(*id));
-            !group.sessions.is_empty()
+pub(super) fn running_workers(cx: &Context) -> Workers<'_> {
+    let is_paused = |provider: &ProviderId| cx.paused.contains_key(provider);
+    let groups = cx
+        .extension
+        .workers
+        .iter()
+        .flatten()
+        .filter(|group| group.sessions.iter().any(|id| cx.sessions.is_open(*id)))
+        .map(|group| {
+            let account = group.account.as_ref();
+            (
+                lanes_served_by(cx, account, group.source.as_ref()),
+                // A worker that names no account may use any provider.
+                account.map_or(!cx.paused.is_empty(), |own| is_paused(&own.provider)),
+            )
         });
-        let has_room = groups.len() < WORKER_GROUPS_MAX;
-        let own = groups
-            .iter_mut()
-            .find(|group| group.account.as_ref() == account && group.source.as_ref() == source);
-        if let Some(group) = own {
-            if group.sessions.len() < WORKER_SESSIONS_MAX && !group.sessions.contains(&session) {
-                group.sessions.push(session);
-            }
-        } else if has_room {
-            groups.push(WorkerGroup {
-                account: account.cloned(),
-                source: source.cloned(),
-                sessions: vec![session],
-            });
+    Workers {
+        groups: groups.collect(),
+        cx,
+    }
+}
+
+/// Whether [`note_worker`] would add this session.
+pub(crate) fn would_note_worker(
+    cx: &Context,
+    session: SessionId,
+    account: Option<&ProviderAccount>,
+    source: Option<&SourceId>,
+) -> bool {
+    let open_sessions = |group: &WorkerGroup| {
+        let is_open = |id: &&SessionId| cx.sessions.is_open(**id);
+        group.sessions.iter().filter(is_open).count()
+    };
+    let mut groups = cx
+        .extension
+        .workers
+        .iter()
+        .flatten()
+        .filter(|group| open_sessions(group) > 0);
+    let has_room = groups.clone().count() < WORKER_GROUPS_MAX;
+    let own =
+        groups.find(|group| group.account.as_ref() == account && group.source.as_ref() == source);
+    own.map_or(has_room, |group| {
+        open_sessions(group) < WORKER_SESSIONS_MAX && !group.sessions.contains(&session)
+    })
+}
+
+/// Notes that a worker has claimed under this open session, and forgets the ended sessions. A
+/// worker that finds no room is noted at a later claim.
+pub(super) fn note_worker(cx: &mut Context, session: SessionId, work: Option<&ClaimWork>) {
+    let account = work.map(|work| &work.account);
+    let source = work.and_then(|work| work.source.as_ref());
+    let groups = cx.extension.workers.get_or_insert_default();
+    groups.retain_mut(|group| {
+        group.sessions.retain(|id| cx.sessions.is_open(*id));
+        !group.sessions.is_empty()
+    });
+    let has_room = groups.len() < WORKER_GROUPS_MAX;
+    let own = groups
+        .iter_mut()
+        .find(|group| group.account.as_ref() == account && group.source.as_ref() == source);
+    if let Some(group) = own {
+        if group.sessions.len() < WORKER_SESSIONS_MAX && !group.sessions.contains(&session) {
+            group.sessions.push(session);
         }
+    } else if has_room {
+        groups.push(WorkerGroup {
+            account: account.cloned(),
+            source: source.cloned(),
+            sessions: vec![session],
+        });
     }
 }

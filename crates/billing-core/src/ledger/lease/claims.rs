@@ -7,9 +7,14 @@
 
 use billing_leases::{Claim, Host};
 
+use super::holders::lease_view;
 use crate::command::{ClaimInvoices, ClaimWork, ProviderAccount};
 use crate::ids::{FencingToken, InvoiceId, SourceId};
 use crate::ledger::Ledger;
+use crate::ledger::attempt::attempts::{allows_mode, check_charges_allowed, open_attempt_view};
+use crate::ledger::collection::workers::would_note_worker;
+use crate::ledger::query::reads::bill_to_charge;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::state::Lane;
 use crate::query::PeekWork;
 use crate::rejection::Rejection;
@@ -63,12 +68,16 @@ impl Ledger {
         let account = work.map(|work| &work.account);
         let served = ServedLanes {
             compares_books,
-            ..self.lanes_served_by(account, work.and_then(|work| work.source.as_ref()))
+            ..lanes_served_by(
+                &self.cx,
+                account,
+                work.and_then(|work| work.source.as_ref()),
+            )
         };
         let serves_lane = |lane: &Lane| served.contains(lane);
         let claimed = billing_leases::claim(self, claim, |ledger, max| {
             if work.is_some() && rule!(WorkerWaitsForAllowCharges) {
-                ledger.check_charges_allowed()?;
+                check_charges_allowed(&ledger.cx)?;
             }
             Ok(ledger.claimable(max, &serves_lane))
         })?;
@@ -87,38 +96,40 @@ impl Ledger {
     pub fn claim_needed_in_ms(&self, peek: &PeekWork) -> Option<u64> {
         let account = Some(&peek.account);
         let source = peek.source.as_ref();
-        let is_refused = !self.sessions.is_open(peek.session)
+        let is_refused = !self.cx.sessions.is_open(peek.session)
             || self
                 .settings()
-                .check_grants_allowed(self.scalars.now)
+                .check_grants_allowed(self.cx.scalars.now)
                 .is_err()
-            || self.check_charges_allowed().is_err();
-        if is_refused || self.would_note_worker(peek.session, account, source) {
+            || check_charges_allowed(&self.cx).is_err();
+        if is_refused || would_note_worker(&self.cx, peek.session, account, source) {
             return Some(0);
         }
-        let served = self.lanes_served_by(account, source);
+        let served = lanes_served_by(&self.cx, account, source);
         self.next_due_in_ms(&|lane| served.contains(lane))
     }
+}
 
-    /// Returns the lanes whose invoices a worker with this account and table can charge.
-    pub(crate) fn lanes_served_by(
-        &self,
-        account: Option<&ProviderAccount>,
-        source: Option<&SourceId>,
-    ) -> ServedLanes {
-        ServedLanes {
-            source: Lane::of_source(source),
-            account: account.map(|own| Lane::of_account(&own.provider, &own.account, own.live)),
-            may_begin: account.is_none_or(|own| self.allows_mode(&own.provider, own.live)),
-            compares_books: true,
-        }
+/// Returns the lanes whose invoices a worker with this account and table can charge.
+pub(crate) fn lanes_served_by(
+    cx: &Context,
+    account: Option<&ProviderAccount>,
+    source: Option<&SourceId>,
+) -> ServedLanes {
+    ServedLanes {
+        source: Lane::of_source(source),
+        account: account.map(|own| Lane::of_account(&own.provider, &own.account, own.live)),
+        may_begin: account.is_none_or(|own| allows_mode(cx, &own.provider, own.live)),
+        compares_books: true,
     }
+}
 
+impl Ledger {
     /// Returns up to `max` invoices that are due, those in doubt first. A claim of one may take an
     /// invoice in doubt, because workers with such small claims would otherwise never continue one.
     fn claimable(&self, max: usize, serves_lane: &impl Fn(&Lane) -> bool) -> Vec<InvoiceId> {
-        let now = self.scalars.now;
-        let wall = self.wall_earliest();
+        let now = self.cx.scalars.now;
+        let wall = self.cx.wall_earliest();
         let doubt_max = (max / 2).max(1).min(max);
         let mut next: Vec<InvoiceId> = self
             .index
@@ -148,13 +159,11 @@ impl Ledger {
             .iter()
             .filter_map(|(id, token)| {
                 let held = self.invoice(id)?;
-                let lease = self
-                    .lease_view(held)
-                    .filter(|lease| lease.token == *token)?;
+                let lease = lease_view(&self.cx, held).filter(|lease| lease.token == *token)?;
                 Some(ClaimedInvoice {
                     lease,
-                    bill: self.bill_to_charge(held)?,
-                    open_attempt: self.open_attempt_view(held),
+                    bill: bill_to_charge(held)?,
+                    open_attempt: open_attempt_view(&self.cx, held),
                 })
             })
             .collect();
@@ -172,8 +181,8 @@ impl Ledger {
     /// Returns how long until a claim may find an invoice, or None if the ledger expects none. The
     /// time may be too early, because some deadlines make no invoice due.
     fn next_due_in_ms(&self, serves_lane: &impl Fn(&Lane) -> bool) -> Option<u64> {
-        let now = self.scalars.now;
-        let wall = self.wall_earliest();
+        let now = self.cx.scalars.now;
+        let wall = self.cx.wall_earliest();
         let due = self
             .index
             .due

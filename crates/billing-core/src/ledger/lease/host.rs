@@ -2,65 +2,27 @@
 
 use billing_leases::{Counters, Host, Now, SessionTable, Settings, Slot};
 
+use super::holders::lease_refusal;
 use crate::audit::AuditEvent;
 use crate::ids::{AttemptNumber, FencingToken, InvoiceId};
 use crate::ledger::Ledger;
-use crate::ledger::legacy::Addition;
+use crate::ledger::attempt::attempts::open_attempt_view;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Phase, backoff_ms};
 use crate::rejection::Rejection;
 use crate::reply::ChargeAttempt;
+use billing_leases::SlotHost;
 
-impl Host for Ledger {
+impl SlotHost for Context {
     type Invoice = InvoiceHandle;
 
     fn time(&self) -> Now {
         self.lease_time()
     }
 
-    fn settings(&self) -> Settings {
-        self.lease_settings()
-    }
-
-    fn counters(&mut self) -> Counters<'_> {
-        Counters {
-            token_last: &mut self.scalars.token_last,
-            ticket_last: &mut self.scalars.ticket_last,
-        }
-    }
-
-    fn sessions(&self) -> &SessionTable {
-        &self.sessions
-    }
-
     fn sessions_mut(&mut self) -> &mut SessionTable {
         &mut self.sessions
-    }
-
-    fn slot(&self, id: &InvoiceId) -> Option<&Slot> {
-        Some(&self.invoice(id)?.slot)
-    }
-
-    fn lend<T>(
-        &mut self,
-        id: &InvoiceId,
-        rule: impl FnOnce(&mut Self, &mut InvoiceHandle) -> T,
-    ) -> T {
-        let mut invoice = self.take_or_blank(id);
-        let result = rule(self, &mut invoice);
-        self.give_back(invoice);
-        result
-    }
-
-    fn check_leasable(&self, id: &InvoiceId) -> Result<(), Rejection> {
-        let refusal = self
-            .invoice(id)
-            .and_then(|invoice| self.lease_refusal(invoice));
-        refusal.map_or(Ok(()), Err)
-    }
-
-    fn unresolved_view(&self, id: &InvoiceId) -> Option<ChargeAttempt> {
-        self.open_attempt_view(self.invoice(id)?)
     }
 
     /// An invoice with an unresolved attempt is now IN_DOUBT and gets a back-off, unless it waits
@@ -82,7 +44,7 @@ impl Host for Ledger {
             invoice.next_try = now.plus(wait);
             invoice.doubts = invoice.doubts.saturating_add(1);
         }
-        self.context.freed.push(invoice.id.clone());
+        self.effects.freed.push(invoice.id.clone());
     }
 
     fn audit(
@@ -96,6 +58,73 @@ impl Host for Ledger {
     }
 }
 
+impl SlotHost for Ledger {
+    type Invoice = InvoiceHandle;
+
+    fn time(&self) -> Now {
+        self.cx.time()
+    }
+
+    fn sessions_mut(&mut self) -> &mut SessionTable {
+        &mut self.cx.sessions
+    }
+
+    fn lease_ended(&mut self, invoice: &mut InvoiceHandle) {
+        self.cx.lease_ended(invoice);
+    }
+
+    fn audit(
+        &mut self,
+        event: AuditEvent,
+        invoice: Option<&InvoiceId>,
+        token: FencingToken,
+        attempt: Option<AttemptNumber>,
+    ) {
+        self.cx.append_audit(event, invoice, token, attempt);
+    }
+}
+
+impl Host for Ledger {
+    fn settings(&self) -> Settings {
+        self.cx.lease_settings()
+    }
+
+    fn counters(&mut self) -> Counters<'_> {
+        Counters {
+            token_last: &mut self.cx.scalars.token_last,
+            ticket_last: &mut self.cx.scalars.ticket_last,
+        }
+    }
+
+    fn sessions(&self) -> &SessionTable {
+        &self.cx.sessions
+    }
+
+    fn slot(&self, id: &InvoiceId) -> Option<&Slot> {
+        Some(&self.invoice(id)?.slot)
+    }
+
+    fn lend<T>(
+        &mut self,
+        id: &InvoiceId,
+        rule: impl FnOnce(&mut Self, &mut InvoiceHandle) -> T,
+    ) -> T {
+        let mut invoice = self.take_or_blank(id);
+        let result = rule(self, &mut invoice);
+        self.give_back(invoice);
+        result
+    }
+
+    fn check_leasable(&self, id: &InvoiceId) -> Result<(), Rejection> {
+        let refusal = self.invoice(id).and_then(lease_refusal);
+        refusal.map_or(Ok(()), Err)
+    }
+
+    fn unresolved_view(&self, id: &InvoiceId) -> Option<ChargeAttempt> {
+        open_attempt_view(&self.cx, self.invoice(id)?)
+    }
+}
+
 impl AsRef<Slot> for InvoiceHandle {
     fn as_ref(&self) -> &Slot {
         &self.slot
@@ -105,32 +134,5 @@ impl AsRef<Slot> for InvoiceHandle {
 impl AsMut<Slot> for InvoiceHandle {
     fn as_mut(&mut self) -> &mut Slot {
         &mut self.change().slot
-    }
-}
-
-impl Ledger {
-    /// Returns the limits and switches of the lease table.
-    pub(crate) fn lease_settings(&self) -> Settings {
-        let config = &self.config;
-        Settings {
-            ttl_max: config.ttl_max,
-            answers_kept_max: config.answers_kept_max,
-            leases_per_session_max: config.leases_per_session_max,
-            waiters_per_invoice_max: config.waiters_per_invoice_max,
-            waiters_per_session_max: config.waiters_per_session_max,
-            sessions_open_max: config.sessions_open_max,
-            sessions_ended_max: config.sessions_ended_max,
-            grants_from: self.scalars.grants_from,
-            has_absent_waiters: self.has(Addition::AbsentWaiters),
-            has_aged_refusals: self.has(Addition::AgedRefusals),
-        }
-    }
-
-    /// Returns both clocks, as the lease table reads them.
-    pub(crate) fn lease_time(&self) -> Now {
-        Now {
-            cluster: self.scalars.now,
-            wall: self.wall_earliest(),
-        }
     }
 }

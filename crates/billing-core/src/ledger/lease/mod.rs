@@ -6,6 +6,6 @@
 //! - `time.rs` advances the cluster time, and ends what has expired.
 
 pub(super) mod claims;
-mod holders;
+pub(super) mod holders;
 mod host;
-mod time;
+pub(super) mod time;

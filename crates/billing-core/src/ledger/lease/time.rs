@@ -3,20 +3,22 @@
 
 use billing_leases::LeaseEnd;
 
+use super::holders::{end_lease, review_if_unanswered};
 use crate::audit::AuditEvent;
 use crate::ids::{ClusterTime, FencingToken};
 use crate::ledger::Ledger;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::limits::{TICK_MS_DISTANT, TICK_MS_IDLE, TICK_MS_MIN};
 use crate::reply::InvoiceStatus;
 
-impl Ledger {
-    /// Advances the cluster time to `proposed`, and never turns it back. The stamp of a new leader
-    /// may be lower than the time applied so far.
-    pub(crate) fn advance(&mut self, proposed: ClusterTime) {
-        self.scalars.now = self.scalars.now.max(proposed);
-    }
+/// Advances the cluster time to `proposed`, and never turns it back. The stamp of a new leader
+/// may be lower than the time applied so far.
+pub(crate) fn advance(cx: &mut Context, proposed: ClusterTime) {
+    cx.scalars.now = cx.scalars.now.max(proposed);
+}
 
+impl Ledger {
     /// Ends everything whose deadline has passed: waiters, then sessions, then the leases with a
     /// TTL of their own and the other deadlines of invoices. Grants the freed leases only after all
     /// of that. Last, forgets the ids of sessions that ended long ago.
@@ -24,51 +26,53 @@ impl Ledger {
     /// The other deadlines end a back-off or a wait for the provider, or move an unanswered attempt
     /// to REVIEW.
     pub(crate) fn expire(&mut self) {
-        let now = self.scalars.now;
+        let now = self.cx.scalars.now;
         billing_leases::expire(self);
         while let Some(((at, invoice), ())) = self.index.invoice_deadlines.first() {
             let invoice = invoice.clone();
             if *at > now {
                 break;
             }
-            self.with_existing_invoice(&invoice, Self::end_invoice_deadline);
+            self.with_existing_invoice(&invoice, end_invoice_deadline);
         }
         self.serve_freed_invoices();
         billing_leases::prune_ended_sessions(self);
     }
+}
 
-    /// Handles an invoice whose `IndexEntries::deadline` has passed. Depending on the status, that
-    /// ends its lease, its wait for the provider or its back-off, or moves it to REVIEW.
-    fn end_invoice_deadline(&mut self, invoice: &mut InvoiceHandle) {
-        let now = self.scalars.now;
+/// Handles an invoice whose `IndexEntries::deadline` has passed. Depending on the status, that
+/// ends its lease, its wait for the provider or its back-off, or moves it to REVIEW.
+fn end_invoice_deadline(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    let now = cx.scalars.now;
 
-        match invoice.status() {
-            InvoiceStatus::Processing | InvoiceStatus::Charging => {
-                self.end_lease(invoice, &LeaseEnd::OwnTtlExpired)
-            }
-            InvoiceStatus::Waiting => {
-                let changed = invoice.change();
-                changed.waiting_until = None;
-                // No back-off, because the provider has named this time.
-                changed.next_try = now;
-                self.append_audit(
-                    AuditEvent::WaitingEnded,
-                    Some(&invoice.id),
-                    FencingToken::NONE,
-                    None,
-                );
-                self.review_if_unanswered(invoice);
-            }
-            InvoiceStatus::InDoubt => self.review_if_unanswered(invoice),
-            // Only the index entries change.
-            InvoiceStatus::Pending
-            | InvoiceStatus::Review
-            | InvoiceStatus::Paid
-            | InvoiceStatus::Failed
-            | InvoiceStatus::Cancelled => {}
+    match invoice.status() {
+        InvoiceStatus::Processing | InvoiceStatus::Charging => {
+            end_lease(cx, invoice, &LeaseEnd::OwnTtlExpired)
         }
+        InvoiceStatus::Waiting => {
+            let changed = invoice.change();
+            changed.waiting_until = None;
+            // No back-off, because the provider has named this time.
+            changed.next_try = now;
+            cx.append_audit(
+                AuditEvent::WaitingEnded,
+                Some(&invoice.id),
+                FencingToken::NONE,
+                None,
+            );
+            review_if_unanswered(cx, invoice);
+        }
+        InvoiceStatus::InDoubt => review_if_unanswered(cx, invoice),
+        // Only the index entries change.
+        InvoiceStatus::Pending
+        | InvoiceStatus::Review
+        | InvoiceStatus::Paid
+        | InvoiceStatus::Failed
+        | InvoiceStatus::Cancelled => {}
     }
+}
 
+impl Ledger {
     /// Returns how many milliseconds after the last log entry the leader must propose a tick, or
     /// None if no deadline is pending. A change of the leader loses the time since that entry, so
     /// this also limits how late a deadline can be.
@@ -78,15 +82,15 @@ impl Ledger {
     /// restore need one tick a second.
     #[must_use]
     pub fn tick_needed(&self) -> Option<u64> {
-        let now = self.scalars.now;
+        let now = self.cx.scalars.now;
         let for_invoices = self
             .index
             .invoice_deadlines
             .first()
             .map(|((at, _), ())| (now.ms_until(*at) / 10).clamp(TICK_MS_IDLE, TICK_MS_DISTANT));
-        let is_awaited = self.sessions.waiter_count() > 0
+        let is_awaited = self.cx.sessions.waiter_count() > 0
             || self.index.count(InvoiceStatus::InDoubt) > 0
-            || self.scalars.grants_from > now;
+            || self.cx.scalars.grants_from > now;
         let for_waits = is_awaited.then_some(TICK_MS_IDLE);
         [self.tick_needed_for_ttls(), for_invoices, for_waits]
             .into_iter()
@@ -100,11 +104,14 @@ impl Ledger {
         let index = &self.index;
         let has_leases = index.count(InvoiceStatus::Processing) > 0
             || index.count(InvoiceStatus::Charging) > 0
-            || self.sessions.waiter_count() > 0;
+            || self.cx.sessions.waiter_count() > 0;
         let after_ms = if has_leases {
-            self.sessions.shortest_ttl()?.get() / 10
+            self.cx.sessions.shortest_ttl()?.get() / 10
         } else {
-            self.scalars.now.ms_until(self.sessions.next_deadline()?)
+            self.cx
+                .scalars
+                .now
+                .ms_until(self.cx.sessions.next_deadline()?)
         };
         Some(after_ms.max(TICK_MS_MIN))
     }

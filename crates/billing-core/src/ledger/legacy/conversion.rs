@@ -11,7 +11,7 @@ use crate::ids::{AmountMinor, InvoiceId};
 use crate::journal::{Doubt, EntryDate, Fact, FactKind, Origin, Posting};
 use crate::journal_view::RuleChange;
 use crate::ledger::Ledger;
-use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::money::status::{MoneyChangeCause, change_money};
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::legacy_entry::{Decision, Entry, Question};
 use crate::order::SuspendedSchedule;
@@ -30,31 +30,27 @@ fn fact_while(status: InvoiceStatus, kind: FactKind) -> Fact {
     }
 }
 
-impl Ledger {
-    /// Converts the unsettled invoices that have money or a cancellation, in the order of their ids.
-    /// An invoice with a new question goes to REVIEW, and its open attempt is withdrawn.
-    pub(super) fn convert_unsettled(&mut self) {
-        let mut ids: Vec<InvoiceId> = self
-            .invoices
-            .values()
-            .filter(|invoice| {
-                !invoice.is_settled() && !invoice.has_journal() && invoice.has_money_v4()
-            })
-            .map(|invoice| invoice.id.clone())
-            .collect();
-        ids.sort_unstable();
-        for id in ids {
-            self.with_existing_invoice(&id, |ledger, invoice| {
-                invoice.change().open_journal();
-                let is_asked = invoice.review_reason(&invoice.account()).is_some();
-                if is_asked && !matches!(invoice.phase, Phase::Review(_)) {
-                    ledger.change_money(invoice, MoneyChangeCause::Other, |_, _| {});
-                }
-            });
-        }
-        self.context.sharing.clear();
-        self.context.newly_due.clear();
+/// Converts the unsettled invoices that have money or a cancellation, in the order of their ids.
+/// An invoice with a new question goes to REVIEW, and its open attempt is withdrawn.
+pub(super) fn convert_unsettled(ledger: &mut Ledger) {
+    let mut ids: Vec<InvoiceId> = ledger
+        .invoices
+        .values()
+        .filter(|invoice| !invoice.is_settled() && !invoice.has_journal() && invoice.has_money_v4())
+        .map(|invoice| invoice.id.clone())
+        .collect();
+    ids.sort_unstable();
+    for id in ids {
+        ledger.with_existing_invoice(&id, |cx, invoice| {
+            invoice.change().open_journal();
+            let is_asked = invoice.review_reason(&invoice.account()).is_some();
+            if is_asked && !matches!(invoice.phase, Phase::Review(_)) {
+                change_money(cx, invoice, MoneyChangeCause::Other, |_, _| {});
+            }
+        });
     }
+    ledger.cx.effects.sharing.clear();
+    ledger.cx.effects.newly_due.clear();
 }
 
 impl Invoice {

@@ -1,12 +1,15 @@
 //! The questions about money that the shared rules and the readers ask of any record. One with a
 //! journal answers by today's rules, and one without by those of release 4.
 
-use super::release_4;
+use super::release_4::next_step::next_step_v4;
+use super::release_4::rebalance;
+use super::release_4::rebalance::decide_by_balance_v4;
 use crate::debt::{InvoiceNextStep, StopReason};
 use crate::entry::{Balance, EntryView};
 use crate::journal_view::JournalView;
 use crate::ledger::Ledger;
-use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::money::status::{MoneyChangeCause, decide_status};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::release::JOURNAL;
@@ -71,58 +74,56 @@ impl Invoice {
     }
 }
 
-impl Ledger {
-    /// Sets the status of an invoice with a balance, after its attempt has ended.
-    pub(crate) fn decide_by_balance(&mut self, invoice: &mut InvoiceHandle) {
-        if invoice.has_journal() {
-            self.decide_status(invoice, &invoice.account(), MoneyChangeCause::Other);
-        } else {
-            self.decide_by_balance_v4(invoice, release_4::MoneyChangeCause::Other);
-        }
+/// Sets the status of an invoice with a balance, after its attempt has ended.
+pub(crate) fn decide_by_balance(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    if invoice.has_journal() {
+        decide_status(cx, invoice, &invoice.account(), MoneyChangeCause::Other);
+    } else {
+        decide_by_balance_v4(cx, invoice, rebalance::MoneyChangeCause::Other);
     }
+}
 
-    /// Returns the next step of [`Ledger::money_view`].
-    pub(crate) fn next_step_for_readers(&self, invoice: &Invoice) -> Option<InvoiceNextStep> {
-        if invoice.has_journal() {
-            self.shown_step(invoice, &invoice.account())
-        } else {
-            self.next_step_v4(invoice)
-        }
+/// Returns the next step of [`money_view`].
+pub(crate) fn next_step_for_readers(ledger: &Ledger, invoice: &Invoice) -> Option<InvoiceNextStep> {
+    if invoice.has_journal() {
+        ledger.shown_step(invoice, &invoice.account())
+    } else {
+        next_step_v4(ledger, invoice)
     }
+}
 
-    /// A record without a journal keeps its sums. Once the upgrade is finished, it also shows what
-    /// an operator can undo or correct.
-    pub(crate) fn money_view(&self, invoice: &Invoice) -> MoneyView {
-        let account = (self.release >= JOURNAL).then(|| invoice.account());
-        let journal = account
-            .as_ref()
-            .map(|account| self.journal_view(invoice, account));
-        match account {
-            Some(account) if invoice.has_journal() => MoneyView {
-                balance: self.shown_balance(invoice, &account),
-                entries: account.entry_views(),
-                is_cancelled: account.book.cancellation.is_some() || account.is_void(),
-                stop_reason: account
-                    .shown_stop_reason()
-                    .or(invoice.extension.stop_reason),
-                next_step: self.shown_step(invoice, &account),
+/// A record without a journal keeps its sums. Once the upgrade is finished, it also shows what
+/// an operator can undo or correct.
+pub(crate) fn money_view(ledger: &Ledger, invoice: &Invoice) -> MoneyView {
+    let account = (ledger.cx.release >= JOURNAL).then(|| invoice.account());
+    let journal = account
+        .as_ref()
+        .map(|account| ledger.journal_view(invoice, account));
+    match account {
+        Some(account) if invoice.has_journal() => MoneyView {
+            balance: ledger.shown_balance(invoice, &account),
+            entries: account.entry_views(),
+            is_cancelled: account.book.cancellation.is_some() || account.is_void(),
+            stop_reason: account
+                .shown_stop_reason()
+                .or(invoice.extension.stop_reason),
+            next_step: ledger.shown_step(invoice, &account),
+            journal,
+        },
+        _ => {
+            let mut entries = invoice.entry_views_v4();
+            let converted = account.iter().flat_map(|account| account.entry_views());
+            for (entry, converted) in entries.iter_mut().zip(converted) {
+                entry.void = converted.void;
+                entry.is_typed = converted.is_typed;
+            }
+            MoneyView {
+                balance: invoice.balance_v4(),
+                entries,
+                is_cancelled: invoice.is_cancelled_v4(),
+                stop_reason: invoice.stop_reason_v4(),
+                next_step: next_step_v4(ledger, invoice),
                 journal,
-            },
-            _ => {
-                let mut entries = invoice.entry_views_v4();
-                let converted = account.iter().flat_map(|account| account.entry_views());
-                for (entry, converted) in entries.iter_mut().zip(converted) {
-                    entry.void = converted.void;
-                    entry.is_typed = converted.is_typed;
-                }
-                MoneyView {
-                    balance: invoice.balance_v4(),
-                    entries,
-                    is_cancelled: invoice.is_cancelled_v4(),
-                    stop_reason: invoice.stop_reason_v4(),
-                    next_step: self.next_step_v4(invoice),
-                    journal,
-                }
             }
         }
     }

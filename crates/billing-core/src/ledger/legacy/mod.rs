@@ -9,12 +9,12 @@
 //! All other rules are shared. Where an earlier release lacks one step in the middle of a shared
 //! rule, that step is an [`Addition`].
 
-mod branches;
+pub(super) mod branches;
 pub(super) mod causes;
 mod conversion;
-mod either;
-mod own_branches;
-mod own_flags;
+pub(super) mod either;
+pub(super) mod own_branches;
+pub(super) mod own_flags;
 mod records;
 mod release_2;
 mod release_3;
@@ -22,19 +22,22 @@ mod release_4;
 mod release_7;
 mod requests;
 
-use super::Ledger;
 use crate::command::Command;
+use crate::ledger::Ledger;
+use crate::ledger::record::context::Context;
 use crate::rejection::Rejection;
-use crate::release::{
-    BALANCES, DEBTS, EVENTS, JOURNAL, LATER_NEWS, NEXT_CALLS, ONE_SUM, OUTAGES, OWN_PAYMENTS,
-    TOTALS, UNNAMED_PAYMENTS,
-};
+use crate::release::{BALANCES, DEBTS, JOURNAL};
 use crate::reply::Reply;
+use conversion::convert_unsettled;
+use release_2::{derive_mode, run_release_2};
+use release_3::run_release_3;
+use release_4::run_release_4;
+use release_4::shares::follow_shared_payments_v4;
 
 /// A feature that a later release has added to a shared rule. [`Ledger::has`] says whether it is
 /// switched on.
 #[derive(Clone, Copy)]
-pub(super) enum Addition {
+pub(crate) enum Addition {
     /// A waiter whose client disconnects can return to its place in the queue.
     AbsentWaiters,
     /// A repeated `HeldByOther` names the time that the holder has left now.
@@ -96,68 +99,42 @@ pub(super) enum Addition {
     UnnamedPayments,
 }
 
-impl Ledger {
-    /// Runs a command under the rules of the earlier release that is in use. If the command is the
-    /// upgrade to release 5 or later, also gives the unsettled invoices their journals.
-    pub(super) fn run_as_released(&mut self, command: &Command) -> Result<Reply, Rejection> {
-        let result = if self.release >= DEBTS {
-            let result = self.run_release_4(command);
-            self.follow_shared_payments_v4();
-            result
-        } else {
-            self.run_before_debts(command)
-        };
-        if self.release >= JOURNAL {
-            self.convert_unsettled();
-        }
+/// Runs a command under the rules of the earlier release that is in use. If the command is the
+/// upgrade to release 5 or later, also gives the unsettled invoices their journals.
+pub(crate) fn run_as_released(ledger: &mut Ledger, command: &Command) -> Result<Reply, Rejection> {
+    let result = if ledger.cx.release >= DEBTS {
+        let result = run_release_4(ledger, command);
+        follow_shared_payments_v4(ledger);
         result
+    } else {
+        run_before_debts(ledger, command)
+    };
+    if ledger.cx.release >= JOURNAL {
+        convert_unsettled(ledger);
     }
+    result
+}
 
-    /// Runs a command under the rules of release 3, or of releases 1 and 2. If the command is the
-    /// upgrade to release 3 or later, also works out whether the ledger has charged in live or test
-    /// mode.
-    fn run_before_debts(&mut self, command: &Command) -> Result<Reply, Rejection> {
-        let had_balances = self.release >= BALANCES;
-        let result = if had_balances {
-            self.run_release_3(command)
-        } else {
-            self.run_release_2(command)
-        };
-        if !had_balances {
-            self.derive_mode();
-        }
-        // In these releases, a payment concerns one invoice.
-        self.context.money_in.clear();
-        result
+/// Runs a command under the rules of release 3, or of releases 1 and 2. If the command is the
+/// upgrade to release 3 or later, also works out whether the ledger has charged in live or test
+/// mode.
+fn run_before_debts(ledger: &mut Ledger, command: &Command) -> Result<Reply, Rejection> {
+    let had_balances = ledger.cx.release >= BALANCES;
+    let result = if had_balances {
+        run_release_3(ledger, command)
+    } else {
+        run_release_2(ledger, command)
+    };
+    if !had_balances {
+        derive_mode(ledger);
     }
+    // In these releases, a payment concerns one invoice.
+    ledger.cx.effects.money_in.clear();
+    result
+}
 
-    /// Whether the release in use has this feature.
-    pub(super) fn has(&self, addition: Addition) -> bool {
-        let since = match addition {
-            Addition::AbsentWaiters | Addition::AgedRefusals => DEBTS,
-            Addition::Archive => 2,
-            Addition::Collection => JOURNAL,
-            Addition::ClosingObjects | Addition::CustomerAttempts => BALANCES,
-            Addition::DeclineWindows | Addition::LowerRequests => JOURNAL,
-            Addition::GradualAuditArchiving => JOURNAL,
-            Addition::ExcessAlarms | Addition::FailedRefunds | Addition::MissingMethods => TOTALS,
-            Addition::OwedAfterCancellation | Addition::SlipDates => TOTALS,
-            Addition::ChangedDebtsWait | Addition::DeferredQuestions => OWN_PAYMENTS,
-            Addition::LateReturns | Addition::OwnPayments => OWN_PAYMENTS,
-            Addition::KeptPayments | Addition::LateDeclines | Addition::StoredOwners => DEBTS,
-            Addition::Events => EVENTS,
-            Addition::LaterNews => LATER_NEWS,
-            Addition::NextCalls => NEXT_CALLS,
-            Addition::OneSum => ONE_SUM,
-            Addition::RefusedBegins => OUTAGES,
-            Addition::GuessedAmounts | Addition::UnnamedPayments => UNNAMED_PAYMENTS,
-        };
-        self.release >= since
-    }
-
-    /// Whether the command needs a newer release than the one in use, and so must wait for the end
-    /// of an upgrade. A command of release 2 always passes, because that release had no such check.
-    pub(super) fn is_too_new(&self, command: &Command) -> bool {
-        command.min_release() > self.release.max(BALANCES - 1)
-    }
+/// Whether the command needs a newer release than the one in use, and so must wait for the end
+/// of an upgrade. A command of release 2 always passes, because that release had no such check.
+pub(crate) fn is_too_new(cx: &Context, command: &Command) -> bool {
+    command.min_release() > cx.release.max(BALANCES - 1)
 }

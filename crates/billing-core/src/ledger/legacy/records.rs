@@ -12,7 +12,7 @@ use crate::reply::ReviewReason;
 impl Invoice {
     /// Whether no owner has stated the debt, and no payment was recorded, since the upgrade to
     /// release 4. Until then, the rules of release 3 apply to the invoice's closed row.
-    pub(crate) fn is_of_release_3(&self) -> bool {
+    pub(super) fn is_of_release_3(&self) -> bool {
         self.extension.stated.is_none()
     }
 
@@ -36,7 +36,7 @@ impl Invoice {
     /// becomes a transfer if billingd has not made it and it names no amount. The entry is marked
     /// for review if the invoice was never submitted, or is in REVIEW for `NotSubmitted`,
     /// `OtherSum` or `AttemptNotOpen`.
-    pub(crate) fn as_entry(&self, charge: &Charge) -> Entry {
+    pub(super) fn as_entry(&self, charge: &Charge) -> Entry {
         let terms = self
             .attempt(charge.number)
             .and_then(|attempt| attempt.terms.as_ref());
@@ -72,7 +72,7 @@ impl Invoice {
 
     /// Returns the attempt number under which a struck payment was recorded, or else that of the
     /// newest attempt that has ended.
-    pub(crate) fn number_of_struck(&self, entry: &Entry) -> Option<AttemptNumber> {
+    pub(super) fn number_of_struck(&self, entry: &Entry) -> Option<AttemptNumber> {
         let has_made_it = |attempt: &&Attempt| matches!(&attempt.proof, Some(Proof::Struck { reference, .. }) if *reference == entry.id);
         let settled = |attempt: &&Attempt| !attempt.is_unresolved();
         let attempts = self.slot.attempts();
@@ -87,7 +87,7 @@ impl Invoice {
 
     /// Infers from the status of a record that stores no entries whether it was cancelled, or an
     /// operator accepted another sum as its payment.
-    pub(crate) fn decision_of_release_2(&self) -> Option<Decision> {
+    pub(super) fn decision_of_release_2(&self) -> Option<Decision> {
         let cancelled = Some(Decision::Cancelled {
             kept: 0,
             by_row: self.closing_v4().is_some(),

@@ -2,14 +2,14 @@
 
 use crate::command::MoneyBack;
 use crate::ids::{AmountMinor, Reference};
-use crate::ledger::own_charge::BackKind;
+use crate::ledger::own_charge::reversals::BackKind;
 use crate::ledger::record::state::Invoice;
 use crate::rejection::{Rejection, invalid};
 
 impl Invoice {
     /// Whether the journal has this return or refund of the payment. Refuses the id of any other
     /// entry, and another amount than the recorded one.
-    pub(in crate::ledger) fn has_money_back(
+    pub(crate) fn has_money_back(
         &self,
         payment: &Reference,
         back: &MoneyBack,

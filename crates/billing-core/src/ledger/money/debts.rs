@@ -4,18 +4,27 @@
 
 use billing_account::Question;
 
-use super::status::MoneyChangeCause;
+use super::awaited::{admit_early_entries, check_no_running_payment};
+use super::decisions::append_facts;
+use super::status::{MoneyChangeCause, append_fact, change_money, withdraw_outdated};
 use crate::audit::AuditEvent;
 use crate::collection::UnpaidCause;
 use crate::command::{StateDebt, SubmitInvoice};
 use crate::debt::{FormerPayer, Owner, Stated};
 use crate::ids::{AmountMinor, CustomerId};
 use crate::journal::FactKind;
-use crate::ledger::attempt::invoices::check_same_bill;
+use crate::ledger::UNCHANGED;
+use crate::ledger::attempt::invoices::{
+    check_not_charged, check_same_bill, close_invoice, store_submission,
+};
+use crate::ledger::attempt::payments::close_object;
+use crate::ledger::lease::holders::held_by_other;
 use crate::ledger::legacy::causes::decline_cause;
+use crate::ledger::orders::requests::end_request;
+use crate::ledger::own_charge::unsent::note_new_payer;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase, Submission};
-use crate::ledger::{Ledger, UNCHANGED};
 use crate::limits::FORMER_PAYERS_MAX;
 use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
@@ -29,330 +38,337 @@ enum StatedAmount {
     Open,
 }
 
-impl Ledger {
-    /// Creates or corrects an invoice for an operator or an application, and then counts the
-    /// entries that arrived before it. Refuses a table, which uses `report_row` instead.
-    ///
-    /// An application becomes the owner, unless the invoice is PAID or CANCELLED. A deliberate
-    /// correction, even to the same amount, ends the questions about that amount.
-    pub(crate) fn state_debt(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        debt: &StateDebt,
-    ) -> Result<Reply, Rejection> {
-        self.state_amount(invoice, debt, StatedAmount::Whole)
-    }
+/// Creates or corrects an invoice for an operator or an application, and then counts the
+/// entries that arrived before it. Refuses a table, which uses `report_row` instead.
+///
+/// An application becomes the owner, unless the invoice is PAID or CANCELLED. A deliberate
+/// correction, even to the same amount, ends the questions about that amount.
+pub(crate) fn state_debt(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    debt: &StateDebt,
+) -> Result<Reply, Rejection> {
+    state_amount(cx, invoice, debt, StatedAmount::Whole)
+}
 
-    /// States a debt like `state_debt`. Each entry from outside with an earlier date is then a
-    /// question, because the amount may have it deducted.
-    ///
-    /// For example, an export has 50 open of 80. If the provider then shows last week's deposit of
-    /// 30, only a person knows whether 50 or 20 are due.
-    pub(crate) fn state_open_amount(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        debt: &StateDebt,
-    ) -> Result<Reply, Rejection> {
-        self.state_amount(invoice, debt, StatedAmount::Open)
-    }
+/// States a debt like `state_debt`. Each entry from outside with an earlier date is then a
+/// question, because the amount may have it deducted.
+///
+/// For example, an export has 50 open of 80. If the provider then shows last week's deposit of
+/// 30, only a person knows whether 50 or 20 are due.
+pub(crate) fn state_open_amount(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    debt: &StateDebt,
+) -> Result<Reply, Rejection> {
+    state_amount(cx, invoice, debt, StatedAmount::Open)
+}
 
-    fn state_amount(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        debt: &StateDebt,
-        kind: StatedAmount,
-    ) -> Result<Reply, Rejection> {
-        if debt.owner == Owner::Source {
-            return Err(invalid("owner", "OPERATOR or API: a source reports rows"));
-        }
-        let is_confirmed = invoice.is_corrected_by(debt);
-        let reply = self.apply_statement(invoice, debt)?;
-        let open_amount_at = match (kind, reply == UNCHANGED) {
-            (StatedAmount::Open, false) => Some(self.wall_earliest()),
-            (StatedAmount::Whole, true) if is_confirmed && !invoice.is_settled() => None,
-            (StatedAmount::Whole, false) => None,
-            (_, true) => invoice.extension.open_amount_at,
-        };
-        if invoice.extension.open_amount_at != open_amount_at {
-            invoice.change().extension.open_amount_at = open_amount_at;
-        }
-        // Even the same amount says that it is the whole debt, which no job may lower.
-        if invoice.extension.stated_by_request.is_some() && !invoice.is_settled() {
-            invoice.change().extension.stated_by_request = None;
-        }
-        self.admit_early_entries(invoice);
-        if invoice.has_journal() && invoice.is_corrected_by(debt) {
-            self.confirm_debt(invoice);
-        }
-        if debt.owner == Owner::Api && !invoice.is_settled() {
-            invoice.adopt(Owner::Api);
-        }
-        Ok(reply)
+fn state_amount(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    debt: &StateDebt,
+    kind: StatedAmount,
+) -> Result<Reply, Rejection> {
+    if debt.owner == Owner::Source {
+        return Err(invalid("owner", "OPERATOR or API: a source reports rows"));
     }
-
-    /// Ends the questions about the debt's amount, because the owner has repeated the debt on
-    /// purpose. An overpayment is then to be refunded, and a rest to be collected.
-    fn confirm_debt(&mut self, invoice: &mut InvoiceHandle) {
-        let account = invoice.account();
-        let confirmed: Vec<_> = account
-            .asked(Question::AboveDebt)
-            .chain(account.asked(Question::MaybeSubtracted))
-            .cloned()
-            .map(|entry| FactKind::Confirmed { entry })
-            .collect();
-        if !confirmed.is_empty() {
-            let _ = self.append_facts(invoice, MoneyChangeCause::Answer, confirmed);
-        }
+    let is_confirmed = invoice.is_corrected_by(debt);
+    let reply = apply_statement(cx, invoice, debt)?;
+    let open_amount_at = match (kind, reply == UNCHANGED) {
+        (StatedAmount::Open, false) => Some(cx.wall_earliest()),
+        (StatedAmount::Whole, true) if is_confirmed && !invoice.is_settled() => None,
+        (StatedAmount::Whole, false) => None,
+        (_, true) => invoice.extension.open_amount_at,
+    };
+    if invoice.extension.open_amount_at != open_amount_at {
+        invoice.change().extension.open_amount_at = open_amount_at;
     }
-
-    /// Stores a version of the debt, also in the journal if the invoice has one.
-    fn store_debt(&mut self, invoice: &mut InvoiceHandle, submit: &SubmitInvoice) -> Reply {
-        if invoice.has_balance() {
-            let amount = submit.amount;
-            self.append_fact(invoice, FactKind::Debt { amount });
-        }
-        self.store_submission(invoice, submit)
-    }
-
-    /// Creates an invoice for an operator, and never corrects one. A repeat changes nothing, and
-    /// another amount, currency or customer is refused.
-    pub(crate) fn submit(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        submit: &SubmitInvoice,
-    ) -> Result<Reply, Rejection> {
-        match &invoice.submission {
-            Some(known) => check_same_bill(known, submit, None).map(|()| UNCHANGED),
-            None => self.state_debt(invoice, &StateDebt::new(submit.clone(), Owner::Operator)),
-        }
-    }
-
-    /// Stores the first version of a debt, or a correction that the sender may make. Never refuses
-    /// the first version. The caller must then call `admit_early_entries`. A repeat changes
-    /// nothing.
-    ///
-    /// A correction raises the revision, and remembers a replaced customer. It withdraws an open
-    /// attempt, and ends a charge request that waits for its attempt. `check_correctable` has the
-    /// states that allow no correction.
-    pub(crate) fn apply_statement(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        debt: &StateDebt,
-    ) -> Result<Reply, Rejection> {
-        let submit = &debt.submit;
-        let (Some(known), Some(stated)) = (&invoice.submission, invoice.stated()) else {
-            invoice.change().extension.stated = Some(Stated {
-                owner: debt.owner,
-                // After a restore, the application may repeat a correction first.
-                revision: debt.replaces_revision.saturating_add(1),
-                has_due_date: Some(submit.due_at.is_some()),
-            });
-            self.context.newly_due.push(invoice.id.clone());
-            return Ok(self.store_debt(invoice, submit));
-        };
-        invoice.check_owner(debt.owner)?;
-        let is_free =
-            invoice.is_untouched() && stated.owner != Owner::Api && debt.owner != Owner::Api;
-        let may_correct = invoice.is_corrected_by(debt) || is_free;
-        // The same id for another customer is often a mistake: two systems use the same numbers.
-        let has_payer = known.customer == submit.customer
-            || debt.former_customer.as_ref() == Some(&known.customer);
-        match check_same_bill(known, submit, submit.due_at.as_ref()) {
-            Err(differs) if !(may_correct && has_payer) => return Err(differs),
-            Err(differs) => self.check_correctable(invoice, known, debt, differs)?,
-            Ok(()) if !is_free || invoice.is_leased() => return Ok(UNCHANGED),
-            Ok(()) if known.priority == submit.priority => return Ok(UNCHANGED),
-            Ok(()) => {}
-        }
-        let before = known.clone();
-        let mut submit = submit.clone();
-        if !is_free {
-            submit.priority = before.priority;
-        }
-        self.store_correction(invoice, &before, &submit)
-    }
-
-    /// Replaces the debt `before`. The caller must have checked that the change is allowed.
-    pub(crate) fn store_correction(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        before: &Submission,
-        submit: &SubmitInvoice,
-    ) -> Result<Reply, Rejection> {
-        invoice.check_room()?;
-        if before.customer != submit.customer {
-            let former = invoice.former_payers_after(&submit.customer)?;
-            invoice.change().extension.former_payers = Some(former);
-        }
-        self.context.newly_due.push(invoice.id.clone());
+    // Even the same amount says that it is the whole debt, which no job may lower.
+    if invoice.extension.stated_by_request.is_some() && !invoice.is_settled() {
         invoice.change().extension.stated_by_request = None;
-        invoice.change().extension.stated = invoice.stated().map(|stated| Stated {
-            revision: stated.revision.saturating_add(1),
-            has_due_date: submit.due_at.map(|_| true).or(stated.has_due_date),
-            ..stated
-        });
-        if invoice.is_untouched() {
-            return Ok(self.store_debt(invoice, submit));
-        }
-        self.correct_late(invoice, before, submit);
-        Ok(Reply::Corrected)
     }
-
-    /// Refuses a correction that the state of the invoice rules out. `differs` is the rejection for
-    /// another customer or currency on an invoice that has received money.
-    fn check_correctable(
-        &self,
-        invoice: &Invoice,
-        known: &Submission,
-        debt: &StateDebt,
-        differs: Rejection,
-    ) -> Result<(), Rejection> {
-        let submit = &debt.submit;
-        let is_same_payer =
-            (&known.customer, known.currency) == (&submit.customer, submit.currency);
-        let fall = known.amount.get().saturating_sub(submit.amount.get());
-        let is_only_lower =
-            is_same_payer && fall > 0 && submit.due_at.is_none_or(|at| at == known.due_at);
-        // A PAID invoice accepts a correction that changes only its unexplained shortfall
-        // (`Balance::gap`). For example, we charged 60 after 80 was corrected to 60, and a restore
-        // has lost that correction. Nothing is due, so a higher amount only widens the gap.
-        let account = invoice.account();
-        let gap = account.balance.gap;
-        let changes_gap = is_same_payer && gap > 0 && fall <= gap;
-        // While a charge runs, the amount may only fall. Raising 80 to 85 would leave a rest of 5.
-        let is_running = invoice.unresolved_attempt().is_some();
-        let is_late =
-            (invoice.phase == Phase::Paid && !changes_gap) || (is_running && !is_only_lower);
-        // Until charges are allowed after a restore, a late correction is accepted, because it
-        // repeats one that the backup lacks. For example, 80 fell to 50 after the backup and before
-        // our debit of 80 succeeded, so 30 are to be refunded.
-        if is_late && self.scalars.charges_allowed {
-            Self::check_not_charged(invoice)?;
-        }
-        if !is_only_lower && self.scalars.charges_allowed {
-            invoice.check_nothing_pending()?;
-        }
-        // A credit note in question gives up no debt. A job may have lowered 80 to 40 for that 40.
-        let is_credit_asked = account.book.cancellation.is_none()
-            && account.asked(Question::MaybeSubtracted).next().is_some();
-        let is_cancelled =
-            invoice.phase == Phase::Cancelled || (account.is_given_up() && !is_credit_asked);
-        if is_cancelled && (debt.owner == Owner::Api || !invoice.is_untouched()) {
-            return Err(Rejection::WrongStatus {
-                invoice: invoice.id.clone(),
-                status: invoice.status(),
-                wanted: "open for a correction".into(),
-            });
-        }
-        // The holder is about to charge the recorded amount. Begin refuses that for an old version.
-        if invoice.is_leased() && !is_running && invoice.next_debt().is_none() {
-            return Err(self.held_by_other(invoice));
-        }
-        // An invoice with money keeps its customer and currency. If Ana has paid 30 of 80, Ben's
-        // debt must not fall to 50 by her money. The exception is a new customer after a restore:
-        // the 30 may be Ben's own, from the time after the lost correction. An application's version
-        // gets no such exception, because no person has checked it.
-        let book = &account.book;
-        let has_money = !book
-            .lines
-            .iter()
-            .all(|line| book.is_of_other_customer(line))
-            || invoice.share_question().is_some()
-            || self.check_no_running_payment(invoice).is_err();
-        let is_repeat = !self.scalars.charges_allowed
-            && known.currency == submit.currency
-            && invoice.next_debt().is_none();
-        if has_money && !is_same_payer && !is_repeat {
-            Err(differs)
-        } else {
-            Ok(())
-        }
+    admit_early_entries(cx, invoice);
+    if invoice.has_journal() && invoice.is_corrected_by(debt) {
+        confirm_debt(cx, invoice);
     }
+    if debt.owner == Owner::Api && !invoice.is_settled() {
+        invoice.adopt(Owner::Api);
+    }
+    Ok(reply)
+}
 
-    /// Corrects a debt that has attempts, entries or a charge request. Withdraws the open attempt,
-    /// and ends a charge request that waits for its attempt.
-    fn correct_late(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        before: &Submission,
-        submit: &SubmitInvoice,
-    ) {
-        let now = self.scalars.now;
-        // A waiting request ends, because a call that has asked for 80 must not get a charge of 85.
-        self.end_request(invoice);
-        let is_same_payer =
-            (&before.customer, before.currency) == (&submit.customer, submit.currency);
-        if !is_same_payer {
-            self.note_new_payer(invoice);
-        }
-        // The whole debt answers the question about an open amount, and workers go on.
-        let is_answer = invoice.extension.open_amount_at.is_some()
-            && invoice
-                .account()
-                .asked(Question::MaybeSubtracted)
-                .next()
-                .is_some();
-        let cause = if is_answer {
-            MoneyChangeCause::Answer
-        } else {
-            MoneyChangeCause::Other
-        };
-        self.change_money(invoice, cause, |ledger, invoice| {
-            invoice.change().pin_amounts(before.amount);
-            ledger.store_debt(invoice, submit);
-            ledger.withdraw_outdated(invoice);
-            ledger.close_object(invoice);
+/// Ends the questions about the debt's amount, because the owner has repeated the debt on
+/// purpose. An overpayment is then to be refunded, and a rest to be collected.
+fn confirm_debt(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    let account = invoice.account();
+    let confirmed: Vec<_> = account
+        .asked(Question::AboveDebt)
+        .chain(account.asked(Question::MaybeSubtracted))
+        .cloned()
+        .map(|entry| FactKind::Confirmed { entry })
+        .collect();
+    if !confirmed.is_empty() {
+        let _ = append_facts(cx, invoice, MoneyChangeCause::Answer, confirmed);
+    }
+}
+
+/// Stores a version of the debt, also in the journal if the invoice has one.
+fn store_debt(cx: &mut Context, invoice: &mut InvoiceHandle, submit: &SubmitInvoice) -> Reply {
+    if invoice.has_balance() {
+        let amount = submit.amount;
+        append_fact(cx, invoice, FactKind::Debt { amount });
+    }
+    store_submission(cx, invoice, submit)
+}
+
+/// Creates an invoice for an operator, and never corrects one. A repeat changes nothing, and
+/// another amount, currency or customer is refused.
+pub(crate) fn submit_invoice(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    submit: &SubmitInvoice,
+) -> Result<Reply, Rejection> {
+    match &invoice.submission {
+        Some(known) => check_same_bill(known, submit, None).map(|()| UNCHANGED),
+        None => state_debt(
+            cx,
+            invoice,
+            &StateDebt::new(submit.clone(), Owner::Operator),
+        ),
+    }
+}
+
+/// Stores the first version of a debt, or a correction that the sender may make. Never refuses
+/// the first version. The caller must then call `admit_early_entries`. A repeat changes
+/// nothing.
+///
+/// A correction raises the revision, and remembers a replaced customer. It withdraws an open
+/// attempt, and ends a charge request that waits for its attempt. `check_correctable` has the
+/// states that allow no correction.
+pub(crate) fn apply_statement(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    debt: &StateDebt,
+) -> Result<Reply, Rejection> {
+    let submit = &debt.submit;
+    let (Some(known), Some(stated)) = (&invoice.submission, invoice.stated()) else {
+        invoice.change().extension.stated = Some(Stated {
+            owner: debt.owner,
+            // After a restore, the application may repeat a correction first.
+            revision: debt.replaces_revision.saturating_add(1),
+            has_due_date: Some(submit.due_at.is_some()),
         });
-        let has_charged = invoice
+        cx.effects.newly_due.push(invoice.id.clone());
+        return Ok(store_debt(cx, invoice, submit));
+    };
+    invoice.check_owner(debt.owner)?;
+    let is_free = invoice.is_untouched() && stated.owner != Owner::Api && debt.owner != Owner::Api;
+    let may_correct = invoice.is_corrected_by(debt) || is_free;
+    // The same id for another customer is often a mistake: two systems use the same numbers.
+    let has_payer =
+        known.customer == submit.customer || debt.former_customer.as_ref() == Some(&known.customer);
+    match check_same_bill(known, submit, submit.due_at.as_ref()) {
+        Err(differs) if !(may_correct && has_payer) => return Err(differs),
+        Err(differs) => check_correctable(cx, invoice, known, debt, differs)?,
+        Ok(()) if !is_free || invoice.is_leased() => return Ok(UNCHANGED),
+        Ok(()) if known.priority == submit.priority => return Ok(UNCHANGED),
+        Ok(()) => {}
+    }
+    let before = known.clone();
+    let mut submit = submit.clone();
+    if !is_free {
+        submit.priority = before.priority;
+    }
+    store_correction(cx, invoice, &before, &submit)
+}
+
+/// Replaces the debt `before`. The caller must have checked that the change is allowed.
+pub(crate) fn store_correction(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    before: &Submission,
+    submit: &SubmitInvoice,
+) -> Result<Reply, Rejection> {
+    invoice.check_room()?;
+    if before.customer != submit.customer {
+        let former = invoice.former_payers_after(&submit.customer)?;
+        invoice.change().extension.former_payers = Some(former);
+    }
+    cx.effects.newly_due.push(invoice.id.clone());
+    invoice.change().extension.stated_by_request = None;
+    invoice.change().extension.stated = invoice.stated().map(|stated| Stated {
+        revision: stated.revision.saturating_add(1),
+        has_due_date: submit.due_at.map(|_| true).or(stated.has_due_date),
+        ..stated
+    });
+    if invoice.is_untouched() {
+        return Ok(store_debt(cx, invoice, submit));
+    }
+    correct_late(cx, invoice, before, submit);
+    Ok(Reply::Corrected)
+}
+
+/// Refuses a correction that the state of the invoice rules out. `differs` is the rejection for
+/// another customer or currency on an invoice that has received money.
+fn check_correctable(
+    cx: &Context,
+    invoice: &Invoice,
+    known: &Submission,
+    debt: &StateDebt,
+    differs: Rejection,
+) -> Result<(), Rejection> {
+    let submit = &debt.submit;
+    let is_same_payer = (&known.customer, known.currency) == (&submit.customer, submit.currency);
+    let fall = known.amount.get().saturating_sub(submit.amount.get());
+    let is_only_lower =
+        is_same_payer && fall > 0 && submit.due_at.is_none_or(|at| at == known.due_at);
+    // A PAID invoice accepts a correction that changes only its unexplained shortfall
+    // (`Balance::gap`). For example, we charged 60 after 80 was corrected to 60, and a restore
+    // has lost that correction. Nothing is due, so a higher amount only widens the gap.
+    let account = invoice.account();
+    let gap = account.balance.gap;
+    let changes_gap = is_same_payer && gap > 0 && fall <= gap;
+    // While a charge runs, the amount may only fall. Raising 80 to 85 would leave a rest of 5.
+    let is_running = invoice.unresolved_attempt().is_some();
+    let is_late = (invoice.phase == Phase::Paid && !changes_gap) || (is_running && !is_only_lower);
+    // Until charges are allowed after a restore, a late correction is accepted, because it
+    // repeats one that the backup lacks. For example, 80 fell to 50 after the backup and before
+    // our debit of 80 succeeded, so 30 are to be refunded.
+    if is_late && cx.scalars.charges_allowed {
+        check_not_charged(invoice)?;
+    }
+    if !is_only_lower && cx.scalars.charges_allowed {
+        invoice.check_nothing_pending()?;
+    }
+    // A credit note in question gives up no debt. A job may have lowered 80 to 40 for that 40.
+    let is_credit_asked = account.book.cancellation.is_none()
+        && account.asked(Question::MaybeSubtracted).next().is_some();
+    let is_cancelled =
+        invoice.phase == Phase::Cancelled || (account.is_given_up() && !is_credit_asked);
+    if is_cancelled && (debt.owner == Owner::Api || !invoice.is_untouched()) {
+        return Err(Rejection::WrongStatus {
+            invoice: invoice.id.clone(),
+            status: invoice.status(),
+            wanted: "open for a correction".into(),
+        });
+    }
+    // The holder is about to charge the recorded amount. Begin refuses that for an old version.
+    if invoice.is_leased() && !is_running && invoice.next_debt().is_none() {
+        return Err(held_by_other(cx, invoice));
+    }
+    // An invoice with money keeps its customer and currency. If Ana has paid 30 of 80, Ben's
+    // debt must not fall to 50 by her money. The exception is a new customer after a restore:
+    // the 30 may be Ben's own, from the time after the lost correction. An application's version
+    // gets no such exception, because no person has checked it.
+    let book = &account.book;
+    let has_money = !book
+        .lines
+        .iter()
+        .all(|line| book.is_of_other_customer(line))
+        || invoice.share_question().is_some()
+        || check_no_running_payment(cx, invoice).is_err();
+    let is_repeat = !cx.scalars.charges_allowed
+        && known.currency == submit.currency
+        && invoice.next_debt().is_none();
+    if has_money && !is_same_payer && !is_repeat {
+        Err(differs)
+    } else {
+        Ok(())
+    }
+}
+
+/// Corrects a debt that has attempts, entries or a charge request. Withdraws the open attempt,
+/// and ends a charge request that waits for its attempt.
+fn correct_late(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    before: &Submission,
+    submit: &SubmitInvoice,
+) {
+    let now = cx.scalars.now;
+    // A waiting request ends, because a call that has asked for 80 must not get a charge of 85.
+    end_request(cx, invoice);
+    let is_same_payer = (&before.customer, before.currency) == (&submit.customer, submit.currency);
+    if !is_same_payer {
+        note_new_payer(cx, invoice);
+    }
+    // The whole debt answers the question about an open amount, and workers go on.
+    let is_answer = invoice.extension.open_amount_at.is_some()
+        && invoice
             .account()
-            .book
-            .lines
-            .iter()
-            .any(|line| line.posting.own);
-        let changed = invoice.change();
-        // If we have charged nothing yet, the application may ask again. For example, a deposit of
-        // 50 had overpaid a debt of 30, which is now 80. The next call gets the 30.
-        if !has_charged {
-            changed.reopen_order();
-        }
-        if before.customer != submit.customer {
-            // The payment method and its declines were the former payer's.
-            changed.extension.order = None;
-            changed.restart_schedule(now);
-            changed.extension.unpaid = None;
-            changed.extension.tried_methods = None;
-        } else if before.currency != submit.currency {
-            self.forget_amount_refusals(invoice, false);
-        }
+            .asked(Question::MaybeSubtracted)
+            .next()
+            .is_some();
+    let cause = if is_answer {
+        MoneyChangeCause::Answer
+    } else {
+        MoneyChangeCause::Other
+    };
+    change_money(cx, invoice, cause, |cx, invoice| {
+        invoice.change().pin_amounts(before.amount);
+        store_debt(cx, invoice, submit);
+        withdraw_outdated(cx, invoice);
+        close_object(cx, invoice);
+    });
+    let has_charged = invoice
+        .account()
+        .book
+        .lines
+        .iter()
+        .any(|line| line.posting.own);
+    let changed = invoice.change();
+    // If we have charged nothing yet, the application may ask again. For example, a deposit of
+    // 50 had overpaid a debt of 30, which is now 80. The next call gets the 30.
+    if !has_charged {
+        changed.reopen_order();
     }
+    if before.customer != submit.customer {
+        // The payment method and its declines were the former payer's.
+        changed.extension.order = None;
+        changed.restart_schedule(now);
+        changed.extension.unpaid = None;
+        changed.extension.tried_methods = None;
+    } else if before.currency != submit.currency {
+        forget_amount_refusals(cx, invoice, false);
+    }
+}
 
-    /// Forgets the declines that another amount due makes obsolete, and requeues an invoice that
-    /// failed because its amount was refused. An application asks for its next attempt by itself.
-    ///
-    /// If the provider has refused 0.30 as too small, the same card may pay 30.00. A card that
-    /// lacked 80 may pay 40 at once. A stolen card and a returned debit stay refused.
-    pub(crate) fn forget_amount_refusals(&mut self, invoice: &mut InvoiceHandle, is_lower: bool) {
-        let changed = invoice.change();
-        let attempts = changed.slot.attempts();
-        if let Some(order) = &mut changed.extension.order {
-            order.declines.retain(|decline| {
-                let attempt = attempts.iter().find(|own| own.number == decline.attempt);
-                match attempt.and_then(decline_cause) {
-                    Some(UnpaidCause::AmountRefused) => false,
-                    Some(UnpaidCause::LackOfFunds) => !(is_lower && decline.retry_at.is_some()),
-                    _ => true,
-                }
-            });
-        }
-        // An outside payment has an attempt number, and no terms.
-        let newest = attempts.iter().rfind(|attempt| attempt.terms.is_some());
-        if newest.and_then(decline_cause) == Some(UnpaidCause::AmountRefused)
-            && changed.phase == Phase::Failed
-            && changed.owner() != Some(Owner::Api)
-            && !changed.needs_operator_to_restart()
-        {
-            self.close_invoice(invoice, Phase::Ready, AuditEvent::Requeued { reason: None });
-        }
+/// Forgets the declines that another amount due makes obsolete, and requeues an invoice that
+/// failed because its amount was refused. An application asks for its next attempt by itself.
+///
+/// If the provider has refused 0.30 as too small, the same card may pay 30.00. A card that
+/// lacked 80 may pay 40 at once. A stolen card and a returned debit stay refused.
+pub(crate) fn forget_amount_refusals(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    is_lower: bool,
+) {
+    let changed = invoice.change();
+    let attempts = changed.slot.attempts();
+    if let Some(order) = &mut changed.extension.order {
+        order.declines.retain(|decline| {
+            let attempt = attempts.iter().find(|own| own.number == decline.attempt);
+            match attempt.and_then(decline_cause) {
+                Some(UnpaidCause::AmountRefused) => false,
+                Some(UnpaidCause::LackOfFunds) => !(is_lower && decline.retry_at.is_some()),
+                _ => true,
+            }
+        });
+    }
+    // An outside payment has an attempt number, and no terms.
+    let newest = attempts.iter().rfind(|attempt| attempt.terms.is_some());
+    if newest.and_then(decline_cause) == Some(UnpaidCause::AmountRefused)
+        && changed.phase == Phase::Failed
+        && changed.owner() != Some(Owner::Api)
+        && !changed.needs_operator_to_restart()
+    {
+        close_invoice(
+            cx,
+            invoice,
+            Phase::Ready,
+            AuditEvent::Requeued { reason: None },
+        );
     }
 }
 

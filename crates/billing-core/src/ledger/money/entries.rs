@@ -3,17 +3,26 @@
 
 use billing_account::{Account, Line, Question};
 
-use super::status::MoneyChangeCause;
+use super::returns::{count_again, record_return, verify};
+use super::status::{MoneyChangeCause, append_fact, change_money, new_fact};
 use crate::audit::AuditEvent;
 use crate::command::{Charged, MarkInvoicePaid, RecordEntry};
 use crate::debt::Owner;
 use crate::entry::{EntryKind, Row, VoidReason};
 use crate::ids::{AmountMinor, AttemptNumber, FencingToken, Reference};
 use crate::journal::{Doubt, EntryDate, FactKind, Origin, Posting};
-use crate::ledger::Ledger;
-use crate::ledger::attempt::payments::ReportedAttempt;
+use crate::ledger::attempt::invoices::{check_not_charged, put_in_review};
+use crate::ledger::attempt::payments::{ReportedAttempt, check_entry};
+use crate::ledger::lease::holders::end_lease_by_command;
+use crate::ledger::own_charge::payment::id_of_own_payment;
+use crate::ledger::own_charge::second_ids::{asks_about_second_id, record_second_id};
+use crate::ledger::own_charge::shared_ids::note_unchecked_payment;
+use crate::ledger::own_charge::waivers::give_up_with_cancellation;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Charge, Invoice, Phase};
+use crate::ledger::rows::readings::takes_totals;
+use crate::ledger::sharing::candidates::note_money_in;
 use crate::limits::{ENTRIES_MAX, FACTS_MAX};
 use crate::money::Money;
 use crate::rejection::{Bound, Rejection, invalid};
@@ -110,475 +119,468 @@ impl Invoice {
     }
 }
 
-impl Ledger {
-    /// Records an entry. Only a payment may name an unknown id.
-    pub(crate) fn record_entry(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        record: &RecordEntry,
-    ) -> Result<Reply, Rejection> {
-        self.check_entry(Some(invoice), record)?;
-        if record.kind != EntryKind::Payment {
-            invoice.check_is_invoice()?;
-        }
-        self.record_kind(invoice, record)
+/// Records an entry. Only a payment may name an unknown id.
+pub(crate) fn record_entry(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    record: &RecordEntry,
+) -> Result<Reply, Rejection> {
+    check_entry(cx, Some(invoice), record)?;
+    if record.kind != EntryKind::Payment {
+        invoice.check_is_invoice()?;
     }
+    record_kind(cx, invoice, record)
+}
 
-    pub(super) fn record_kind(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        record: &RecordEntry,
-    ) -> Result<Reply, Rejection> {
-        let record = &*invoice.with_recorded_ids(record);
-        match record.kind {
-            EntryKind::Payment => self.record_payment(invoice, record),
-            EntryKind::Transfer => self.record_transfer(invoice, record),
-            EntryKind::CreditNote => self.record_credit_note(invoice, record),
-            EntryKind::Refund { .. } | EntryKind::Dispute { .. } => {
-                self.record_return(invoice, record, false)
-            }
+pub(super) fn record_kind(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    record: &RecordEntry,
+) -> Result<Reply, Rejection> {
+    let record = &*invoice.with_recorded_ids(record);
+    match record.kind {
+        EntryKind::Payment => record_payment(cx, invoice, record),
+        EntryKind::Transfer => record_transfer(cx, invoice, record),
+        EntryKind::CreditNote => record_credit_note(cx, invoice, record),
+        EntryKind::Refund { .. } | EntryKind::Dispute { .. } => {
+            record_return(cx, invoice, record, false)
         }
     }
+}
 
-    /// Builds the entry of a command. Without a date, the money has moved now.
-    pub(crate) fn posting(&self, record: &RecordEntry) -> Posting {
-        Posting {
-            id: record.id.clone(),
-            kind: record.kind.clone(),
-            amount: record.amount,
-            currency: record.currency,
-            date: Some(EntryDate {
-                at: record
-                    .at
-                    .or(self.context.act.at)
-                    .unwrap_or(self.wall_earliest()),
-                day: self.context.act.day,
-            }),
-            test: record.test,
-            own: false,
-            pays_rest: false,
-            number: None,
-            share_of: None,
-        }
+/// Builds the entry of a command. Without a date, the money has moved now.
+pub(crate) fn posting_of(cx: &Context, record: &RecordEntry) -> Posting {
+    Posting {
+        id: record.id.clone(),
+        kind: record.kind.clone(),
+        amount: record.amount,
+        currency: record.currency,
+        date: Some(EntryDate {
+            at: record.at.or(cx.act.at).unwrap_or(cx.wall_earliest()),
+            day: cx.act.day,
+        }),
+        test: record.test,
+        own: false,
+        pays_rest: false,
+        number: None,
+        share_of: None,
     }
+}
 
-    fn record_payment(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        record: &RecordEntry,
-    ) -> Result<Reply, Rejection> {
-        let keyed = record.key.as_ref().map(|key| ReportedAttempt {
-            number: key.number,
-            token: record.token,
-            as_outcome: false,
+fn record_payment(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    record: &RecordEntry,
+) -> Result<Reply, Rejection> {
+    let keyed = record.key.as_ref().map(|key| ReportedAttempt {
+        number: key.number,
+        token: record.token,
+        as_outcome: false,
+    });
+    record_money_in(cx, invoice, posting_of(cx, record), keyed)?;
+    if let Some(lost) = &record.dispute {
+        let payment = record.id.clone();
+        let kind = EntryKind::Dispute { payment };
+        let mut dispute = RecordEntry::new(&record.invoice, &lost.id, kind);
+        dispute.amount = Some(lost.amount);
+        dispute.at = lost.at;
+        // The payment is recorded, so the command cannot be refused any more.
+        let _ = record_return(cx, invoice, &dispute, true);
+    }
+    invoice.status_reply()
+}
+
+/// Records the outcome "charged" of an attempt.
+pub(crate) fn record_outcome(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    keyed: ReportedAttempt,
+    charged: &Charged,
+) -> Result<Reply, Rejection> {
+    let mut record = RecordEntry::new(&invoice.id, &charged.reference, EntryKind::Payment);
+    record.amount = charged.amount;
+    record.currency = charged.currency;
+    record_money_in(cx, invoice, posting_of(cx, &record), Some(keyed))
+}
+
+/// Records a payment or a transfer. It settles the unresolved attempt if that has made it.
+pub(crate) fn record_money_in(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    payment: Posting,
+    keyed: Option<ReportedAttempt>,
+) -> Result<Reply, Rejection> {
+    record_doubted_money_in(cx, invoice, payment, keyed, None)
+}
+
+/// Like [`record_money_in`]. A new entry also gets the caller's `doubt`, which comes
+/// before any that the journal shows.
+pub(crate) fn record_doubted_money_in(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    mut payment: Posting,
+    keyed: Option<ReportedAttempt>,
+    doubt: Option<Doubt>,
+) -> Result<Reply, Rejection> {
+    if let Some(keyed) = keyed {
+        payment.id = id_of_own_payment(cx, invoice, keyed.number, payment.id);
+    }
+    let account = invoice.account();
+    let made_by = invoice.attempt_paid_by(&payment.id, keyed);
+    if account.book.line(&payment.id).is_some() || account.book.is_void(&payment.id) {
+        return repeat_money_in(cx, invoice, &account, &payment, keyed, made_by);
+    }
+    invoice.check_entry_limit(&account)?;
+    if let Some(keyed) = keyed.filter(|keyed| asks_about_second_id(cx, invoice, keyed.number)) {
+        return record_second_id(cx, invoice, payment, keyed.number);
+    }
+    let unresolved = invoice.unresolved_attempt().map(|attempt| attempt.number);
+    let ended = keyed
+        .map(|keyed| keyed.number)
+        .filter(|number| Some(*number) != unresolved);
+    let number = match made_by.or(ended) {
+        Some(number) => number,
+        None => invoice.next_number()?,
+    };
+    let attempt = invoice.attempt(number);
+    let invoiced = invoice.submission.as_ref().map(|debt| debt.amount);
+    let implied = match (attempt, keyed) {
+        (Some(attempt), _) => attempt.extension.amount,
+        (None, Some(_)) => None,
+        (None, None) => AmountMinor::new(rest_of(&account)).ok(),
+    };
+    payment.number = Some(number);
+    payment.amount = payment.amount.or(implied).or(invoiced);
+    payment.own = keyed.is_some() || invoice.is_object(&payment.id);
+    payment.test |=
+        attempt.is_some_and(|attempt| attempt.terms.as_ref().is_some_and(|terms| !terms.live));
+    let doubt = doubt
+        .or_else(|| invoice.doubt_about(&account, &payment, keyed, made_by))
+        .filter(|_| !payment.pays_rest);
+    let cause = match doubt {
+        Some(Doubt::Unexpected | Doubt::UnexplainedAmount | Doubt::MaybeSubtracted) | None => {
+            MoneyChangeCause::Payment
+        }
+        Some(_) => MoneyChangeCause::Contradiction,
+    };
+    let token = keyed.map_or(FencingToken::NONE, |keyed| keyed.token);
+    let ends_lease = made_by.is_some() && invoice.is_held_by(keyed);
+    change_money(cx, invoice, cause, |cx, invoice| {
+        // A cancellation that may be a late repeat has given nothing up, so a payment of the open
+        // sum would end its question in silence.
+        let amount = payment.amount.map_or(0, AmountMinor::get);
+        if payment.kind == EntryKind::Payment && amount >= account.sums.uncollected() {
+            give_up_with_cancellation(cx, invoice);
+        }
+        let reference = payment.id.clone();
+        append_fact(cx, invoice, FactKind::Entry(Box::new(payment.clone())));
+        if let Some(doubt) = doubt {
+            let entry = reference.clone();
+            append_fact(cx, invoice, FactKind::Doubted { entry, doubt });
+        }
+        let changed = invoice.change();
+        changed.charges.push(Charge {
+            reference: reference.clone(),
+            number,
+            amount: payment.amount,
+            currency: payment.currency,
         });
-        self.record_money_in(invoice, self.posting(record), keyed)?;
-        if let Some(lost) = &record.dispute {
-            let payment = record.id.clone();
-            let kind = EntryKind::Dispute { payment };
-            let mut dispute = RecordEntry::new(&record.invoice, &lost.id, kind);
-            dispute.amount = Some(lost.amount);
-            dispute.at = lost.at;
-            // The payment is recorded, so the command cannot be refused any more.
-            let _ = self.record_return(invoice, &dispute, true);
-        }
-        invoice.status_reply()
-    }
-
-    /// Records the outcome "charged" of an attempt.
-    pub(crate) fn record_outcome(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        keyed: ReportedAttempt,
-        charged: &Charged,
-    ) -> Result<Reply, Rejection> {
-        let mut record = RecordEntry::new(&invoice.id, &charged.reference, EntryKind::Payment);
-        record.amount = charged.amount;
-        record.currency = charged.currency;
-        self.record_money_in(invoice, self.posting(&record), Some(keyed))
-    }
-
-    /// Records a payment or a transfer. It settles the unresolved attempt if that has made it.
-    pub(crate) fn record_money_in(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        payment: Posting,
-        keyed: Option<ReportedAttempt>,
-    ) -> Result<Reply, Rejection> {
-        self.record_doubted_money_in(invoice, payment, keyed, None)
-    }
-
-    /// Like [`Ledger::record_money_in`]. A new entry also gets the caller's `doubt`, which comes
-    /// before any that the journal shows.
-    pub(crate) fn record_doubted_money_in(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        mut payment: Posting,
-        keyed: Option<ReportedAttempt>,
-        doubt: Option<Doubt>,
-    ) -> Result<Reply, Rejection> {
-        if let Some(keyed) = keyed {
-            payment.id = self.id_of_own_payment(invoice, keyed.number, payment.id);
-        }
-        let account = invoice.account();
-        let made_by = invoice.attempt_paid_by(&payment.id, keyed);
-        if account.book.line(&payment.id).is_some() || account.book.is_void(&payment.id) {
-            return self.repeat_money_in(invoice, &account, &payment, keyed, made_by);
-        }
-        invoice.check_entry_limit(&account)?;
-        if let Some(keyed) = keyed.filter(|keyed| self.asks_about_second_id(invoice, keyed.number))
-        {
-            return self.record_second_id(invoice, payment, keyed.number);
-        }
-        let unresolved = invoice.unresolved_attempt().map(|attempt| attempt.number);
-        let ended = keyed
-            .map(|keyed| keyed.number)
-            .filter(|number| Some(*number) != unresolved);
-        let number = match made_by.or(ended) {
-            Some(number) => number,
-            None => invoice.next_number()?,
-        };
-        let attempt = invoice.attempt(number);
-        let invoiced = invoice.submission.as_ref().map(|debt| debt.amount);
-        let implied = match (attempt, keyed) {
-            (Some(attempt), _) => attempt.extension.amount,
-            (None, Some(_)) => None,
-            (None, None) => AmountMinor::new(rest_of(&account)).ok(),
-        };
-        payment.number = Some(number);
-        payment.amount = payment.amount.or(implied).or(invoiced);
-        payment.own = keyed.is_some() || invoice.is_object(&payment.id);
-        payment.test |=
-            attempt.is_some_and(|attempt| attempt.terms.as_ref().is_some_and(|terms| !terms.live));
-        let doubt = doubt
-            .or_else(|| invoice.doubt_about(&account, &payment, keyed, made_by))
-            .filter(|_| !payment.pays_rest);
-        let cause = match doubt {
-            Some(Doubt::Unexpected | Doubt::UnexplainedAmount | Doubt::MaybeSubtracted) | None => {
-                MoneyChangeCause::Payment
-            }
-            Some(_) => MoneyChangeCause::Contradiction,
-        };
-        let token = keyed.map_or(FencingToken::NONE, |keyed| keyed.token);
-        let ends_lease = made_by.is_some() && invoice.is_held_by(keyed);
-        self.change_money(invoice, cause, |ledger, invoice| {
-            // A cancellation that may be a late repeat has given nothing up, so a payment of the open
-            // sum would end its question in silence.
-            let amount = payment.amount.map_or(0, AmountMinor::get);
-            if payment.kind == EntryKind::Payment && amount >= account.sums.uncollected() {
-                ledger.give_up_with_cancellation(invoice);
-            }
-            let reference = payment.id.clone();
-            ledger.append_fact(invoice, FactKind::Entry(Box::new(payment.clone())));
-            if let Some(doubt) = doubt {
-                let entry = reference.clone();
-                ledger.append_fact(invoice, FactKind::Doubted { entry, doubt });
-            }
-            let changed = invoice.change();
-            changed.charges.push(Charge {
-                reference: reference.clone(),
-                number,
-                amount: payment.amount,
-                currency: payment.currency,
-            });
-            changed.slot.settle(number, &reference);
-            if made_by.is_some() {
-                changed.end_waits(ledger.scalars.now);
-                // The holder may name the object's payment by another id.
-                let is_outcome = ends_lease && keyed.is_some_and(|keyed| keyed.as_outcome);
-                if is_outcome && changed.payable_object().is_some() {
-                    changed.cancel_object();
-                }
-            }
-            if payment.own {
-                changed.end_hold();
-            } else {
-                ledger.note_money_in(invoice, &reference);
-            }
-            let what = match payment.kind {
-                EntryKind::Transfer => AuditEvent::MarkedPaid { reference },
-                _ => AuditEvent::Charged { reference },
-            };
-            ledger.append_audit(what, Some(&invoice.id), token, Some(number));
-            ledger.note_unchecked_payment(invoice);
-            let is_whole = invoiced.is_some() && payment.amount == invoiced;
-            if !is_whole || !(payment.own || payment.kind == EntryKind::Transfer) {
-                ledger.audit_entry(invoice, &payment);
-            }
-        });
-        if ends_lease {
-            self.end_lease_by_command(invoice);
-        }
-        invoice.status_reply()
-    }
-
-    /// A known payment changes no sum, but it can be news about the unresolved attempt. The provider's
-    /// report lets two void ones count again: a debit that had failed and has succeeded since, and a
-    /// transfer that an operator has typed under the payment's id and undone.
-    fn repeat_money_in(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        account: &Account,
-        payment: &Posting,
-        keyed: Option<ReportedAttempt>,
-        made_by: Option<AttemptNumber>,
-    ) -> Result<Reply, Rejection> {
-        let id = &payment.id;
-        let by_holder = invoice.is_held_by(keyed);
-        let line = account
-            .book
-            .line(id)
-            .filter(|line| line.kind().is_money_in());
-        let is_same_currency = payment
-            .currency
-            .is_none_or(|paid| Some(paid) == invoice.currency());
-        if let Some(line) = line.filter(|line| line.counts && payment.kind == EntryKind::Payment) {
-            self.verify(
-                invoice,
-                account,
-                line,
-                payment.amount.filter(|_| is_same_currency),
-            );
-        }
-        let is_proven = |line: &&Line| match line.void.map(|void| void.reason) {
-            Some(VoidReason::Reversed) => true,
-            Some(VoidReason::Undone) => {
-                line.is_typed_transfer() && self.context.origin == Origin::Program
-            }
-            Some(
-                VoidReason::Struck
-                | VoidReason::OtherCustomer
-                | VoidReason::SecondId
-                | VoidReason::SamePayment,
-            )
-            | None => false,
-        };
-        if let Some(void) = line.filter(is_proven).filter(|_| is_same_currency) {
-            let proven = Posting {
-                amount: payment.amount.or(void.posting.amount),
-                date: payment.date,
-                ..void.posting.clone()
-            };
-            self.change_money(invoice, MoneyChangeCause::Payment, |ledger, invoice| {
-                ledger.count_again(invoice, &proven);
-                if let Some(number) = made_by {
-                    invoice.change().slot.settle(number, id);
-                }
-            });
-        } else if invoice.struck(id) {
-            // The provider shows as the attempt's result what an operator has struck.
-            if by_holder && (made_by.is_some() || keyed.is_some_and(|keyed| keyed.as_outcome)) {
-                self.put_in_review(invoice, ReviewReason::AttemptNotOpen);
-            }
-        } else if let Some(number) = made_by
-            && invoice
-                .attempt(number)
-                .is_some_and(|attempt| attempt.state != AttemptState::Open)
-            && line.is_some_and(Line::is_from_outside)
-        {
-            // It was recorded without its key, and that has withdrawn its own attempt.
-            self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
-                let payment = id.clone();
-                ledger.append_fact(invoice, FactKind::Claimed { payment });
-                let changed = invoice.change();
-                changed.slot.settle(number, id);
-                changed.end_waits(ledger.scalars.now);
-                let reference = id.clone();
-                let what = AuditEvent::Charged { reference };
-                let none = FencingToken::NONE;
-                ledger.append_audit(what, Some(&invoice.id), none, Some(number));
-            });
-            if by_holder {
-                self.end_lease_by_command(invoice);
+        changed.slot.settle(number, &reference);
+        if made_by.is_some() {
+            changed.end_waits(cx.scalars.now);
+            // The holder may name the object's payment by another id.
+            let is_outcome = ends_lease && keyed.is_some_and(|keyed| keyed.as_outcome);
+            if is_outcome && changed.payable_object().is_some() {
+                changed.cancel_object();
             }
         }
-        invoice.status_reply()
-    }
-
-    pub(crate) fn audit_entry(&mut self, invoice: &Invoice, entry: &Posting) {
-        let what = AuditEvent::EntryRecorded {
-            id: entry.id.clone(),
-            kind: entry.kind.clone(),
-            amount: entry.amount.map_or(0, AmountMinor::get),
-            currency: entry.currency.or(invoice.currency()),
-        };
-        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
-    }
-
-    /// Checks a transfer or credit note. Returns true if it is a repeat, also of an amount that was
-    /// corrected since. Refuses the id of another entry, and of one that was struck or undone.
-    fn is_typed_again(
-        invoice: &Invoice,
-        account: &Account,
-        record: &RecordEntry,
-    ) -> Result<bool, Rejection> {
-        let currency = invoice.currency();
-        match currency {
-            None if !invoice.awaits_debt() => {
-                let invoice = invoice.id.clone();
-                return Err(Rejection::NotSubmitted { invoice });
-            }
-            Some(currency) if record.currency.is_some_and(|named| named != currency) => {
-                let bound = format!("{currency}, that of the invoice");
-                return Err(invalid("currency", bound));
-            }
-            Some(_) | None => {}
-        }
-        if account.book.is_void(&record.id) || invoice.struck(&record.id) {
-            return Err(invalid("entry_id", "new: an entry with this id was struck"));
-        }
-        let Some(known) = account.book.line(&record.id) else {
-            return invoice.check_room().map(|()| false);
-        };
-        let is_same_kind = *known.kind() == record.kind
-            || (known.kind().is_money_in() && record.kind.is_money_in());
-        let is_same_amount = match record.amount {
-            Some(amount) => amount.get() == known.amount || invoice.had_amount(&record.id, amount),
-            None => account.balance.due == 0,
-        };
-        if is_same_kind && is_same_amount {
-            return Ok(true);
-        }
-        let amount = currency.map_or(known.amount.to_string(), |currency| {
-            Money::new(known.amount, currency).to_string()
-        });
-        let bound = format!("new: it names a {} of {amount}", known.kind().word());
-        Err(invalid("entry_id", bound))
-    }
-
-    /// Records that the customer has paid the rest in another way. The payment is a transfer, and
-    /// takes the next attempt number. A repeat with the same reference changes nothing. Refused
-    /// while an attempt is unresolved or payments are in REVIEW, and for a PAID invoice without a
-    /// gap.
-    pub(crate) fn mark_paid(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        mark: &MarkInvoicePaid,
-    ) -> Result<Reply, Rejection> {
-        let reference = &mark.reference;
-        let mut paid_by = invoice.charges.iter().map(|charge| &charge.reference);
-        if invoice.phase == Phase::Paid && paid_by.any(|recorded| recorded == reference) {
-            return invoice.status_reply();
-        }
-        if invoice.balance().gap == 0 || invoice.phase != Phase::Paid {
-            Self::check_not_charged(invoice)?;
-        }
-        let record = RecordEntry::new(&mark.invoice, reference, EntryKind::Transfer);
-        self.record_transfer(invoice, &record)
-    }
-
-    /// Without an amount, the operator says that the invoice is paid. The transfer then pays all
-    /// that is missing of the whole debt, also of a cancelled invoice.
-    fn record_transfer(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        record: &RecordEntry,
-    ) -> Result<Reply, Rejection> {
-        if Self::is_typed_again(invoice, &invoice.account(), record)? {
-            return invoice.status_reply();
-        }
-        // That would settle the attempt, although its debit may still fail.
-        if invoice.attempt_paid_by(&record.id, None).is_some() {
-            return Err(invalid(
-                "entry_id",
-                "new: it names the payment of the open attempt",
-            ));
-        }
-        if invoice.is_pending(&record.id) {
-            let bound = "new: it names a pending payment, which may still fail";
-            return Err(invalid("entry_id", bound));
-        }
-        let mut transfer = self.posting(record);
-        if record.amount.is_none() {
-            let owed = invoice.account_after([self.fact(invoice, FactKind::Requeued)]);
-            let is_amount_unknown = owed.rule_change.is_some()
-                || owed.rise.is_some()
-                || invoice.lacks_total(&owed)
-                || owed.asked(Question::RefundPurpose).next().is_some();
-            if (rest_of(&owed) == 0 && !invoice.awaits_debt()) || is_amount_unknown {
-                Self::check_not_charged(invoice)?;
-                let bound = if is_amount_unknown {
-                    "set: it is not clear how much is due"
-                } else {
-                    "set: nothing is due on this invoice"
-                };
-                return Err(invalid("amount_minor", bound));
-            }
-            transfer.amount = AmountMinor::new(rest_of(&owed)).ok();
-            transfer.pays_rest = true;
-        } else if self.takes_totals() && invoice.is_rest_of_row(record.amount) {
-            transfer.pays_rest = true;
-        }
-        self.record_money_in(invoice, transfer, None)
-    }
-
-    /// A credit note is at most the amount due. If the request says that it is meant, it may also
-    /// lower the paid part of the debt, and so make a sum to refund.
-    ///
-    /// After a job has lowered the debt, the note is a question. A job that asks for 50 instead of
-    /// 80 may have subtracted this credit of 30.
-    fn record_credit_note(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        record: &RecordEntry,
-    ) -> Result<Reply, Rejection> {
-        let account = invoice.account();
-        if Self::is_typed_again(invoice, &account, record)? {
-            return invoice.status_reply();
-        }
-        let mut note = self.posting(record);
-        note.amount = note.amount.or(AmountMinor::new(rest_of(&account)).ok());
-        self.check_credit(invoice, &account, note.amount.map(AmountMinor::get))?;
-        invoice.check_entry_limit(&account)?;
-        let doubt = invoice.doubt_after_lowering(&account, &note);
-        self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
-            ledger.audit_entry(invoice, &note);
-            ledger.append_fact(invoice, FactKind::Entry(Box::new(note)));
-            if let Some(doubt) = doubt {
-                let entry = record.id.clone();
-                ledger.append_fact(invoice, FactKind::Doubted { entry, doubt });
-            }
-        });
-        invoice.status_reply()
-    }
-
-    /// Refuses to lower the debt by `amount` more, unless the invoice and the request allow that.
-    pub(super) fn check_credit(
-        &self,
-        invoice: &Invoice,
-        account: &Account,
-        amount: Option<u64>,
-    ) -> Result<(), Rejection> {
-        if invoice.extension.row.is_some() {
-            let bound = "an invoice that comes from no table: lower the amount of its row instead";
-            return Err(invalid("invoice_id", bound));
-        }
-        let (most, what) = if self.context.act.even_if_paid {
-            (account.sums.whole, "is left of the debt")
-        } else if let Some(own) = account.sums.own {
-            // A note may also explain a refund, or stand for money that the merchant gave up.
-            let unpaid = own.open + own.given_up.max(0) + own.goodwill.cast_signed();
-            let most = unpaid.max(0).unsigned_abs().min(account.sums.whole);
-            let is_due = most == account.balance.due;
-            (
-                most,
-                if is_due {
-                    "is due"
-                } else {
-                    "is unpaid or given up"
-                },
-            )
+        if payment.own {
+            changed.end_hold();
         } else {
-            (account.balance.due + account.balance.gap, "is due")
-        };
-        if amount.is_none_or(|amount| amount > most) && !invoice.awaits_debt() {
-            return Err(invalid(
-                "amount_minor",
-                format!("at most {most}, which {what}"),
-            ));
+            note_money_in(cx, invoice, &reference);
         }
-        Ok(())
+        let what = match payment.kind {
+            EntryKind::Transfer => AuditEvent::MarkedPaid { reference },
+            _ => AuditEvent::Charged { reference },
+        };
+        cx.append_audit(what, Some(&invoice.id), token, Some(number));
+        note_unchecked_payment(cx, invoice);
+        let is_whole = invoiced.is_some() && payment.amount == invoiced;
+        if !is_whole || !(payment.own || payment.kind == EntryKind::Transfer) {
+            audit_entry(cx, invoice, &payment);
+        }
+    });
+    if ends_lease {
+        end_lease_by_command(cx, invoice);
     }
+    invoice.status_reply()
+}
+
+/// A known payment changes no sum, but it can be news about the unresolved attempt. The provider's
+/// report lets two void ones count again: a debit that had failed and has succeeded since, and a
+/// transfer that an operator has typed under the payment's id and undone.
+fn repeat_money_in(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    account: &Account,
+    payment: &Posting,
+    keyed: Option<ReportedAttempt>,
+    made_by: Option<AttemptNumber>,
+) -> Result<Reply, Rejection> {
+    let id = &payment.id;
+    let by_holder = invoice.is_held_by(keyed);
+    let line = account
+        .book
+        .line(id)
+        .filter(|line| line.kind().is_money_in());
+    let is_same_currency = payment
+        .currency
+        .is_none_or(|paid| Some(paid) == invoice.currency());
+    if let Some(line) = line.filter(|line| line.counts && payment.kind == EntryKind::Payment) {
+        verify(
+            cx,
+            invoice,
+            account,
+            line,
+            payment.amount.filter(|_| is_same_currency),
+        );
+    }
+    let is_proven = |line: &&Line| match line.void.map(|void| void.reason) {
+        Some(VoidReason::Reversed) => true,
+        Some(VoidReason::Undone) => line.is_typed_transfer() && cx.origin == Origin::Program,
+        Some(
+            VoidReason::Struck
+            | VoidReason::OtherCustomer
+            | VoidReason::SecondId
+            | VoidReason::SamePayment,
+        )
+        | None => false,
+    };
+    if let Some(void) = line.filter(is_proven).filter(|_| is_same_currency) {
+        let proven = Posting {
+            amount: payment.amount.or(void.posting.amount),
+            date: payment.date,
+            ..void.posting.clone()
+        };
+        change_money(cx, invoice, MoneyChangeCause::Payment, |cx, invoice| {
+            count_again(cx, invoice, &proven);
+            if let Some(number) = made_by {
+                invoice.change().slot.settle(number, id);
+            }
+        });
+    } else if invoice.struck(id) {
+        // The provider shows as the attempt's result what an operator has struck.
+        if by_holder && (made_by.is_some() || keyed.is_some_and(|keyed| keyed.as_outcome)) {
+            put_in_review(cx, invoice, ReviewReason::AttemptNotOpen);
+        }
+    } else if let Some(number) = made_by
+        && invoice
+            .attempt(number)
+            .is_some_and(|attempt| attempt.state != AttemptState::Open)
+        && line.is_some_and(Line::is_from_outside)
+    {
+        // It was recorded without its key, and that has withdrawn its own attempt.
+        change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
+            let payment = id.clone();
+            append_fact(cx, invoice, FactKind::Claimed { payment });
+            let changed = invoice.change();
+            changed.slot.settle(number, id);
+            changed.end_waits(cx.scalars.now);
+            let reference = id.clone();
+            let what = AuditEvent::Charged { reference };
+            let none = FencingToken::NONE;
+            cx.append_audit(what, Some(&invoice.id), none, Some(number));
+        });
+        if by_holder {
+            end_lease_by_command(cx, invoice);
+        }
+    }
+    invoice.status_reply()
+}
+
+pub(crate) fn audit_entry(cx: &mut Context, invoice: &Invoice, entry: &Posting) {
+    let what = AuditEvent::EntryRecorded {
+        id: entry.id.clone(),
+        kind: entry.kind.clone(),
+        amount: entry.amount.map_or(0, AmountMinor::get),
+        currency: entry.currency.or(invoice.currency()),
+    };
+    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+}
+
+/// Checks a transfer or credit note. Returns true if it is a repeat, also of an amount that was
+/// corrected since. Refuses the id of another entry, and of one that was struck or undone.
+fn is_typed_again(
+    invoice: &Invoice,
+    account: &Account,
+    record: &RecordEntry,
+) -> Result<bool, Rejection> {
+    let currency = invoice.currency();
+    match currency {
+        None if !invoice.awaits_debt() => {
+            let invoice = invoice.id.clone();
+            return Err(Rejection::NotSubmitted { invoice });
+        }
+        Some(currency) if record.currency.is_some_and(|named| named != currency) => {
+            let bound = format!("{currency}, that of the invoice");
+            return Err(invalid("currency", bound));
+        }
+        Some(_) | None => {}
+    }
+    if account.book.is_void(&record.id) || invoice.struck(&record.id) {
+        return Err(invalid("entry_id", "new: an entry with this id was struck"));
+    }
+    let Some(known) = account.book.line(&record.id) else {
+        return invoice.check_room().map(|()| false);
+    };
+    let is_same_kind =
+        *known.kind() == record.kind || (known.kind().is_money_in() && record.kind.is_money_in());
+    let is_same_amount = match record.amount {
+        Some(amount) => amount.get() == known.amount || invoice.had_amount(&record.id, amount),
+        None => account.balance.due == 0,
+    };
+    if is_same_kind && is_same_amount {
+        return Ok(true);
+    }
+    let amount = currency.map_or(known.amount.to_string(), |currency| {
+        Money::new(known.amount, currency).to_string()
+    });
+    let bound = format!("new: it names a {} of {amount}", known.kind().word());
+    Err(invalid("entry_id", bound))
+}
+
+/// Records that the customer has paid the rest in another way. The payment is a transfer, and
+/// takes the next attempt number. A repeat with the same reference changes nothing. Refused
+/// while an attempt is unresolved or payments are in REVIEW, and for a PAID invoice without a
+/// gap.
+pub(crate) fn mark_paid(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    mark: &MarkInvoicePaid,
+) -> Result<Reply, Rejection> {
+    let reference = &mark.reference;
+    let mut paid_by = invoice.charges.iter().map(|charge| &charge.reference);
+    if invoice.phase == Phase::Paid && paid_by.any(|recorded| recorded == reference) {
+        return invoice.status_reply();
+    }
+    if invoice.balance().gap == 0 || invoice.phase != Phase::Paid {
+        check_not_charged(invoice)?;
+    }
+    let record = RecordEntry::new(&mark.invoice, reference, EntryKind::Transfer);
+    record_transfer(cx, invoice, &record)
+}
+
+/// Without an amount, the operator says that the invoice is paid. The transfer then pays all
+/// that is missing of the whole debt, also of a cancelled invoice.
+fn record_transfer(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    record: &RecordEntry,
+) -> Result<Reply, Rejection> {
+    if is_typed_again(invoice, &invoice.account(), record)? {
+        return invoice.status_reply();
+    }
+    // That would settle the attempt, although its debit may still fail.
+    if invoice.attempt_paid_by(&record.id, None).is_some() {
+        return Err(invalid(
+            "entry_id",
+            "new: it names the payment of the open attempt",
+        ));
+    }
+    if invoice.is_pending(&record.id) {
+        let bound = "new: it names a pending payment, which may still fail";
+        return Err(invalid("entry_id", bound));
+    }
+    let mut transfer = posting_of(cx, record);
+    if record.amount.is_none() {
+        let owed = invoice.account_after([new_fact(cx, invoice, FactKind::Requeued)]);
+        let is_amount_unknown = owed.rule_change.is_some()
+            || owed.rise.is_some()
+            || invoice.lacks_total(&owed)
+            || owed.asked(Question::RefundPurpose).next().is_some();
+        if (rest_of(&owed) == 0 && !invoice.awaits_debt()) || is_amount_unknown {
+            check_not_charged(invoice)?;
+            let bound = if is_amount_unknown {
+                "set: it is not clear how much is due"
+            } else {
+                "set: nothing is due on this invoice"
+            };
+            return Err(invalid("amount_minor", bound));
+        }
+        transfer.amount = AmountMinor::new(rest_of(&owed)).ok();
+        transfer.pays_rest = true;
+    } else if takes_totals(cx) && invoice.is_rest_of_row(record.amount) {
+        transfer.pays_rest = true;
+    }
+    record_money_in(cx, invoice, transfer, None)
+}
+
+/// A credit note is at most the amount due. If the request says that it is meant, it may also
+/// lower the paid part of the debt, and so make a sum to refund.
+///
+/// After a job has lowered the debt, the note is a question. A job that asks for 50 instead of
+/// 80 may have subtracted this credit of 30.
+fn record_credit_note(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    record: &RecordEntry,
+) -> Result<Reply, Rejection> {
+    let account = invoice.account();
+    if is_typed_again(invoice, &account, record)? {
+        return invoice.status_reply();
+    }
+    let mut note = posting_of(cx, record);
+    note.amount = note.amount.or(AmountMinor::new(rest_of(&account)).ok());
+    check_credit(cx, invoice, &account, note.amount.map(AmountMinor::get))?;
+    invoice.check_entry_limit(&account)?;
+    let doubt = invoice.doubt_after_lowering(&account, &note);
+    change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
+        audit_entry(cx, invoice, &note);
+        append_fact(cx, invoice, FactKind::Entry(Box::new(note)));
+        if let Some(doubt) = doubt {
+            let entry = record.id.clone();
+            append_fact(cx, invoice, FactKind::Doubted { entry, doubt });
+        }
+    });
+    invoice.status_reply()
+}
+
+/// Refuses to lower the debt by `amount` more, unless the invoice and the request allow that.
+pub(super) fn check_credit(
+    cx: &Context,
+    invoice: &Invoice,
+    account: &Account,
+    amount: Option<u64>,
+) -> Result<(), Rejection> {
+    if invoice.extension.row.is_some() {
+        let bound = "an invoice that comes from no table: lower the amount of its row instead";
+        return Err(invalid("invoice_id", bound));
+    }
+    let (most, what) = if cx.act.even_if_paid {
+        (account.sums.whole, "is left of the debt")
+    } else if let Some(own) = account.sums.own {
+        // A note may also explain a refund, or stand for money that the merchant gave up.
+        let unpaid = own.open + own.given_up.max(0) + own.goodwill.cast_signed();
+        let most = unpaid.max(0).unsigned_abs().min(account.sums.whole);
+        let is_due = most == account.balance.due;
+        (
+            most,
+            if is_due {
+                "is due"
+            } else {
+                "is unpaid or given up"
+            },
+        )
+    } else {
+        (account.balance.due + account.balance.gap, "is due")
+    };
+    if amount.is_none_or(|amount| amount > most) && !invoice.awaits_debt() {
+        return Err(invalid(
+            "amount_minor",
+            format!("at most {most}, which {what}"),
+        ));
+    }
+    Ok(())
 }
 
 impl Invoice {

@@ -8,87 +8,85 @@
 
 use billing_account::Account;
 
+use super::decisions::append_facts;
 use super::status::MoneyChangeCause;
 use crate::audit::AuditEvent;
 use crate::command::ReportLostChange;
-use crate::debt::InvoiceNextStep;
-use crate::debt::{Awaited, NextStepKind};
+use crate::debt::{Awaited, InvoiceNextStep, NextStepKind};
 use crate::ids::{AmountMinor, FencingToken};
 use crate::journal::FactKind;
-use crate::ledger::Ledger;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::lost_change::LostChangeKind;
 use crate::rejection::{Rejection, invalid};
 use crate::reply::{Reply, ReviewReason};
 
-impl Ledger {
-    /// Records the sign of a lost change, which replaces an earlier one. An id that the ledger
-    /// lacks then waits for its debt. Changes nothing for a PAID or CANCELLED invoice, or for a
-    /// sign that the journal has, even after an operator has answered it.
-    pub(crate) fn report_lost_change(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        report: &ReportLostChange,
-    ) -> Result<Reply, Rejection> {
-        let change = Box::new(report.change.clone());
-        let found = FactKind::LostChangeFound(change.clone());
-        if invoice.is_settled() || invoice.journal().iter().any(|fact| fact.kind == found) {
-            return invoice.status_reply();
-        }
-        invoice.check_room()?;
-        invoice.change().await_debt(&Awaited::default());
-        let what = AuditEvent::LostChangeFound(change);
-        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
-        self.append_facts(invoice, MoneyChangeCause::Other, [found])
+/// Records the sign of a lost change, which replaces an earlier one. An id that the ledger
+/// lacks then waits for its debt. Changes nothing for a PAID or CANCELLED invoice, or for a
+/// sign that the journal has, even after an operator has answered it.
+pub(crate) fn report_lost_change(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    report: &ReportLostChange,
+) -> Result<Reply, Rejection> {
+    let change = Box::new(report.change.clone());
+    let found = FactKind::LostChangeFound(change.clone());
+    if invoice.is_settled() || invoice.journal().iter().any(|fact| fact.kind == found) {
+        return invoice.status_reply();
     }
+    invoice.check_room()?;
+    invoice.change().await_debt(&Awaited::default());
+    let what = AuditEvent::LostChangeFound(change);
+    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    append_facts(cx, invoice, MoneyChangeCause::Other, [found])
+}
 
-    /// Records an operator's word that the amount of the invoice's next step is still owed. That is
-    /// the amount due after a lost change, or the part of the debt that our payment has not
-    /// covered. Refuses another amount, and an invoice with another step. A repeat changes nothing.
-    ///
-    /// For example, we charged 57, and the debt is stated again with 103. The operator knows that
-    /// the 46 are a late fee and no lost transfer, so they become due.
-    pub(super) fn confirm_due(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        amount: AmountMinor,
-        step: Option<InvoiceNextStep>,
-    ) -> Result<Reply, Rejection> {
-        let account = invoice.account();
-        let ended = FactKind::LostChangeEnded { due: amount.get() };
-        let owed = FactKind::ShortfallOwed { amount };
+/// Records an operator's word that the amount of the invoice's next step is still owed. That is
+/// the amount due after a lost change, or the part of the debt that our payment has not
+/// covered. Refuses another amount, and an invoice with another step. A repeat changes nothing.
+///
+/// For example, we charged 57, and the debt is stated again with 103. The operator knows that
+/// the 46 are a late fee and no lost transfer, so they become due.
+pub(super) fn confirm_due(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    amount: AmountMinor,
+    step: Option<InvoiceNextStep>,
+) -> Result<Reply, Rejection> {
+    let account = invoice.account();
+    let ended = FactKind::LostChangeEnded { due: amount.get() };
+    let owed = FactKind::ShortfallOwed { amount };
 
-        let (answer, asked) = match step.map(|step| (step.kind, step.amount)) {
-            Some((NextStepKind::CheckLostChange, asked)) => (ended, asked),
-            Some((NextStepKind::RecordLostEntries, asked)) => (owed, asked),
-            _ => {
-                let journal = invoice.journal();
-                if journal
-                    .iter()
-                    .any(|fact| fact.kind == ended || fact.kind == owed)
-                {
-                    return invoice.status_reply();
-                }
-                let bound = "that of an invoice whose next step is about a restore";
-                return Err(invalid("invoice_id", bound));
+    let (answer, asked) = match step.map(|step| (step.kind, step.amount)) {
+        Some((NextStepKind::CheckLostChange, asked)) => (ended, asked),
+        Some((NextStepKind::RecordLostEntries, asked)) => (owed, asked),
+        _ => {
+            let journal = invoice.journal();
+            if journal
+                .iter()
+                .any(|fact| fact.kind == ended || fact.kind == owed)
+            {
+                return invoice.status_reply();
             }
-        };
-        if amount.get() != asked {
-            let bound = format!("{asked}, which is open by the ledger: record what differs first");
-            return Err(invalid("amount_minor", bound));
+            let bound = "that of an invoice whose next step is about a restore";
+            return Err(invalid("invoice_id", bound));
         }
-        invoice.check_room()?;
-        let what = AuditEvent::DueConfirmed { amount };
-        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
-        if invoice.phase != Phase::Paid {
-            return self.append_facts(invoice, MoneyChangeCause::WaitEnded, [answer]);
-        }
-        // The answer reopens a PAID invoice, so it gets the hour that follows a correction.
-        let requeued = account.is_stopped_by_loss.then_some(FactKind::Requeued);
-        let facts = requeued.into_iter().chain([answer]);
-        self.append_facts(invoice, MoneyChangeCause::Correction, facts)
+    };
+    if amount.get() != asked {
+        let bound = format!("{asked}, which is open by the ledger: record what differs first");
+        return Err(invalid("amount_minor", bound));
     }
+    invoice.check_room()?;
+    let what = AuditEvent::DueConfirmed { amount };
+    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    if invoice.phase != Phase::Paid {
+        return append_facts(cx, invoice, MoneyChangeCause::WaitEnded, [answer]);
+    }
+    // The answer reopens a PAID invoice, so it gets the hour that follows a correction.
+    let requeued = account.is_stopped_by_loss.then_some(FactKind::Requeued);
+    let facts = requeued.into_iter().chain([answer]);
+    append_facts(cx, invoice, MoneyChangeCause::Correction, facts)
 }
 
 impl Invoice {

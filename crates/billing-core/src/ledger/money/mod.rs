@@ -24,14 +24,14 @@
 //! - `status.rs` then brings the status and the open attempt in line with the balance.
 
 pub(super) mod account_cache;
-mod awaited;
-mod debts;
-mod decisions;
-mod entries;
-mod lost_changes;
+pub(super) mod awaited;
+pub(super) mod debts;
+pub(super) mod decisions;
+pub(super) mod entries;
+pub(super) mod lost_changes;
 pub(super) mod next_step;
 mod payers;
-mod returns;
+pub(super) mod returns;
 pub(super) mod status;
-mod undo;
-mod views;
+pub(super) mod undo;
+pub(super) mod views;

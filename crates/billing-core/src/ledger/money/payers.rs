@@ -6,15 +6,19 @@
 
 use billing_account::{Account, Line};
 
-use super::status::MoneyChangeCause;
+use super::entries::{audit_entry, posting_of};
+use super::status::{MoneyChangeCause, append_fact, append_from, change_money};
 use crate::audit::AuditEvent;
 use crate::command::{RecordCustomerPayment, RecordEntry, StrikePayment};
 use crate::entry::{EntryKind, PayingCustomer};
 use crate::ids::{Evidence, FencingToken, Reference};
 use crate::journal::{Doubt, Fact, FactKind, Origin};
 use crate::ledger::Ledger;
+use crate::ledger::attempt::payments::check_entry;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
+use crate::ledger::sharing::candidates::note_money_in;
 use crate::limits::LISTED_INVOICES_MAX;
 use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
@@ -38,7 +42,7 @@ impl Ledger {
         if others.len() > LISTED_INVOICES_MAX {
             return Err(invalid("other_invoice_ids", "at most 16 ids"));
         }
-        self.check_entry(self.invoice(&record.invoice), record)?;
+        check_entry(&self.cx, self.invoice(&record.invoice), record)?;
         // The invoice that has the payment has compared its customer.
         if others.iter().any(|id| self.offer(id, &record.id).is_some()) {
             return self.record_money(&money);
@@ -46,177 +50,177 @@ impl Ledger {
         let id = &record.invoice;
         let invoice = self.invoice(id);
         if invoice.is_some_and(|invoice| invoice.is_new_of_other_customer(report)) {
-            self.on_invoice(id, report, Self::record_void_payment)?;
+            self.on_invoice(id, report, record_void_payment)?;
         }
         // For a void payment this is a repeat, which adds its dispute and the listed invoices.
         self.record_money(&money)?;
-        self.on_invoice(id, report, Self::note_customer)
+        self.on_invoice(id, report, note_customer)
     }
+}
 
-    /// Records a new payment by another customer, so that it never counts before the answer.
-    fn record_void_payment(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        report: &RecordCustomerPayment,
-    ) -> Result<Reply, Rejection> {
-        let record = &report.money.record;
-        let account = invoice.account();
-        invoice.check_entry_limit(&account)?;
-        let mut payment = self.posting(record);
-        // The doubt becomes a question once the payment counts.
-        let doubt = if invoice.has_other_currency_than(record) {
-            Some(Doubt::OtherSum)
-        } else {
-            invoice.doubt_after_lowering(&account, &payment)
-        };
-        let number = invoice.next_number()?;
-        payment.number = Some(number);
-        self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
-            invoice.change().slot.use_up_number(number);
-            ledger.append_other_customer(invoice, report);
-            ledger.append_fact(invoice, FactKind::Entry(Box::new(payment)));
-            if let Some(doubt) = doubt {
-                let entry = record.id.clone();
-                ledger.append_fact(invoice, FactKind::Doubted { entry, doubt });
-            }
+/// Records a new payment by another customer, so that it never counts before the answer.
+fn record_void_payment(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    report: &RecordCustomerPayment,
+) -> Result<Reply, Rejection> {
+    let record = &report.money.record;
+    let account = invoice.account();
+    invoice.check_entry_limit(&account)?;
+    let mut payment = posting_of(cx, record);
+    // The doubt becomes a question once the payment counts.
+    let doubt = if invoice.has_other_currency_than(record) {
+        Some(Doubt::OtherSum)
+    } else {
+        invoice.doubt_after_lowering(&account, &payment)
+    };
+    let number = invoice.next_number()?;
+    payment.number = Some(number);
+    change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
+        invoice.change().slot.use_up_number(number);
+        append_other_customer(cx, invoice, report);
+        append_fact(cx, invoice, FactKind::Entry(Box::new(payment)));
+        if let Some(doubt) = doubt {
+            let entry = record.id.clone();
+            append_fact(cx, invoice, FactKind::Doubted { entry, doubt });
+        }
+    });
+    invoice.status_reply()
+}
+
+/// Stores the customer of a recorded payment, once. A later report can only show that the
+/// customer of a payment in question is the payer after all.
+fn note_customer(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    report: &RecordCustomerPayment,
+) -> Result<Reply, Rejection> {
+    let id = &report.money.record.id;
+    let account = invoice.account();
+    let is_outside = |line: &&Line| *line.kind() == EntryKind::Payment && !line.posting.own;
+    let Some(line) = account.book.line(id).filter(is_outside) else {
+        return invoice.status_reply();
+    };
+    let is_payer = invoice.has_payer(&report.paid_by);
+    let fact = paid_by(id, &report.paid_by, is_payer);
+    if line.is_payer_asked && is_payer {
+        change_money(cx, invoice, MoneyChangeCause::Payment, |cx, invoice| {
+            count_payment(cx, Origin::Program, invoice, line, fact);
         });
-        invoice.status_reply()
-    }
-
-    /// Stores the customer of a recorded payment, once. A later report can only show that the
-    /// customer of a payment in question is the payer after all.
-    fn note_customer(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        report: &RecordCustomerPayment,
-    ) -> Result<Reply, Rejection> {
-        let id = &report.money.record.id;
-        let account = invoice.account();
-        let is_outside = |line: &&Line| *line.kind() == EntryKind::Payment && !line.posting.own;
-        let Some(line) = account.book.line(id).filter(is_outside) else {
-            return invoice.status_reply();
-        };
-        let is_payer = invoice.has_payer(&report.paid_by);
-        let fact = paid_by(id, &report.paid_by, is_payer);
-        if line.is_payer_asked && is_payer {
-            self.change_money(invoice, MoneyChangeCause::Payment, |ledger, invoice| {
-                ledger.count_payment(Origin::Program, invoice, line, fact);
+    } else if line.paid_by.is_none() && line.counts {
+        if invoice.submission.is_some() && !is_payer {
+            change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
+                append_other_customer(cx, invoice, report);
             });
-        } else if line.paid_by.is_none() && line.counts {
-            if invoice.submission.is_some() && !is_payer {
-                self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
-                    ledger.append_other_customer(invoice, report);
-                });
-            } else if invoice.has_journal() && (is_payer || invoice.awaits_debt()) {
-                self.append_fact(invoice, fact);
+        } else if invoice.has_journal() && (is_payer || invoice.awaits_debt()) {
+            append_fact(cx, invoice, fact);
+        }
+    }
+    invoice.status_reply()
+}
+
+fn append_other_customer(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    report: &RecordCustomerPayment,
+) {
+    let id = &report.money.record.id;
+    append_fact(cx, invoice, paid_by(id, &report.paid_by, false));
+    let what = AuditEvent::OtherCustomerPaid {
+        payment: id.clone(),
+        customer: report.paid_by.provider_id.clone(),
+    };
+    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+}
+
+/// Lets each payment in question count if other facts answer the question: the debt names its
+/// customer now, or the merchant has assigned the payment to this invoice. `change_money` calls
+/// it after each change.
+pub(super) fn answer_payer_questions(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    if !invoice.has_other_customer() {
+        return;
+    }
+    let account = invoice.account();
+    for line in account.book.asked_payments() {
+        let Some(customer) = line.paid_by.as_ref().map(|known| &known.customer) else {
+            continue;
+        };
+        let payment = line.id().clone();
+        let answer = if invoice.has_payer(customer) {
+            paid_by(&payment, customer, true)
+        } else if invoice.is_assigned_by_merchant(&account, line) {
+            FactKind::OtherCustomerAccepted { payment }
+        } else {
+            if invoice.counts_payment(&payment) {
+                let why = format!("customer {} has made it", customer.provider_id);
+                cx.evidence = Evidence::new(&why).ok();
             }
-        }
-        invoice.status_reply()
-    }
-
-    fn append_other_customer(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        report: &RecordCustomerPayment,
-    ) {
-        let id = &report.money.record.id;
-        self.append_fact(invoice, paid_by(id, &report.paid_by, false));
-        let what = AuditEvent::OtherCustomerPaid {
-            payment: id.clone(),
-            customer: report.paid_by.provider_id.clone(),
+            continue;
         };
-        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        count_payment(cx, Origin::Ledger, invoice, line, answer);
     }
+}
 
-    /// Lets each payment in question count if other facts answer the question: the debt names its
-    /// customer now, or the merchant has assigned the payment to this invoice. `change_money` calls
-    /// it after each change.
-    pub(super) fn answer_payer_questions(&mut self, invoice: &mut InvoiceHandle) {
-        if !invoice.has_other_customer() {
-            return;
-        }
-        let account = invoice.account();
-        for line in account.book.asked_payments() {
-            let Some(customer) = line.paid_by.as_ref().map(|known| &known.customer) else {
-                continue;
-            };
-            let payment = line.id().clone();
-            let answer = if invoice.has_payer(customer) {
-                paid_by(&payment, customer, true)
-            } else if invoice.is_assigned_by_merchant(&account, line) {
-                FactKind::OtherCustomerAccepted { payment }
-            } else {
-                if invoice.counts_payment(&payment) {
-                    let why = format!("customer {} has made it", customer.provider_id);
-                    self.context.evidence = Evidence::new(&why).ok();
-                }
-                continue;
-            };
-            self.count_payment(Origin::Ledger, invoice, line, answer);
-        }
+/// Records an operator's word that another customer's payment is for this invoice. It then
+/// counts with its own amount, so 30 leave 50 of 80 due. Refused after its strike.
+pub(super) fn accept_other_customer(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    line: &Line,
+) -> Result<(), Rejection> {
+    if !line.is_payer_asked {
+        let bound = "that of a payment which is not struck: undo its strike";
+        return Err(invalid("reference", bound));
     }
+    invoice.check_room()?;
+    change_money(cx, invoice, MoneyChangeCause::Payment, |cx, invoice| {
+        let payment = line.id().clone();
+        let accepted = FactKind::OtherCustomerAccepted { payment };
+        count_payment(cx, Origin::Operator, invoice, line, accepted);
+    });
+    Ok(())
+}
 
-    /// Records an operator's word that another customer's payment is for this invoice. It then
-    /// counts with its own amount, so 30 leave 50 of 80 due. Refused after its strike.
-    pub(super) fn accept_other_customer(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        line: &Line,
-    ) -> Result<(), Rejection> {
-        if !line.is_payer_asked {
-            let bound = "that of a payment which is not struck: undo its strike";
-            return Err(invalid("reference", bound));
-        }
-        invoice.check_room()?;
-        self.change_money(invoice, MoneyChangeCause::Payment, |ledger, invoice| {
-            let payment = line.id().clone();
-            let accepted = FactKind::OtherCustomerAccepted { payment };
-            ledger.count_payment(Origin::Operator, invoice, line, accepted);
-        });
-        Ok(())
-    }
-
-    /// Records an operator's word that the payment in question is not for this invoice. Unlike any
-    /// other strike it is no loss, so the invoice goes on as before the question.
-    pub(super) fn disown_payment(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        strike: &StrikePayment,
-    ) -> Result<(), Rejection> {
-        invoice.check_room()?;
-        self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
-            let entry = strike.reference.clone();
-            ledger.append_fact(invoice, FactKind::Struck { entry });
-            let what = AuditEvent::PaymentDisowned {
-                payment: strike.reference.clone(),
-                evidence: strike.evidence.clone(),
-            };
-            ledger.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
-        });
-        Ok(())
-    }
-
-    /// Appends the answer by which a payment in question counts. Audits the payment as a new one,
-    /// unless it has counted until this command.
-    fn count_payment(
-        &mut self,
-        origin: Origin,
-        invoice: &mut InvoiceHandle,
-        payment: &Line,
-        answer: FactKind,
-    ) {
-        self.append_from(origin, invoice, answer);
-        if invoice.counts_payment(payment.id()) {
-            return;
-        }
-        let what = AuditEvent::Charged {
-            reference: payment.id().clone(),
+/// Records an operator's word that the payment in question is not for this invoice. Unlike any
+/// other strike it is no loss, so the invoice goes on as before the question.
+pub(super) fn disown_payment(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    strike: &StrikePayment,
+) -> Result<(), Rejection> {
+    invoice.check_room()?;
+    change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
+        let entry = strike.reference.clone();
+        append_fact(cx, invoice, FactKind::Struck { entry });
+        let what = AuditEvent::PaymentDisowned {
+            payment: strike.reference.clone(),
+            evidence: strike.evidence.clone(),
         };
-        let number = payment.posting.number;
-        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, number);
-        self.audit_entry(invoice, &payment.posting);
-        self.note_money_in(invoice, payment.id());
+        cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    });
+    Ok(())
+}
+
+/// Appends the answer by which a payment in question counts. Audits the payment as a new one,
+/// unless it has counted until this command.
+fn count_payment(
+    cx: &mut Context,
+    origin: Origin,
+    invoice: &mut InvoiceHandle,
+    payment: &Line,
+    answer: FactKind,
+) {
+    append_from(cx, origin, invoice, answer);
+    if invoice.counts_payment(payment.id()) {
+        return;
     }
+    let what = AuditEvent::Charged {
+        reference: payment.id().clone(),
+    };
+    let number = payment.posting.number;
+    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, number);
+    audit_entry(cx, invoice, &payment.posting);
+    note_money_in(cx, invoice, payment.id());
 }
 
 fn paid_by(payment: &Reference, customer: &PayingCustomer, is_payer: bool) -> FactKind {

@@ -5,15 +5,27 @@ use std::sync::Arc;
 
 use billing_account::{Account, Question, is_correction};
 
+use super::awaited::match_early_entries;
+use super::debts::forget_amount_refusals;
+use super::payers::answer_payer_questions;
 use crate::audit::AuditEvent;
 use crate::collection::UnpaidCause;
 use crate::debt::ROW_CLOSED;
 use crate::entry::VoidReason;
 use crate::ids::{Evidence, FencingToken, InvoiceId, Reference};
 use crate::journal::{Fact, FactKind, Origin};
-use crate::ledger::Ledger;
+use crate::ledger::attempt::invoices::{close_invoice, put_in_review};
+use crate::ledger::attempt::payments::close_object;
+use crate::ledger::collection::late_returns::note_late_return;
+use crate::ledger::lease::holders::review_if_unanswered;
+use crate::ledger::legacy::branches::{count_excess_alarm, note_correction};
+use crate::ledger::legacy::own_flags::adopt_one_sum;
+use crate::ledger::orders::requests::{after_attempt, end_request};
+use crate::ledger::own_charge::unsent::withdraw_unsent;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Charge, Invoice, Phase};
+use crate::ledger::sharing::candidates::follow_shared_change;
 use crate::limits::{CORRECTION_GRACE_MS, FACTS_MAX, FACTS_RESERVED, STRUCK_KEPT_MAX};
 use crate::order::{OrderStage, SuspendedSchedule};
 use crate::rejection::{Rejection, invalid};
@@ -190,369 +202,399 @@ fn struck_ids(account: &Account) -> Vec<Reference> {
         .collect()
 }
 
-impl Ledger {
-    /// Builds a fact that the sender of the current command has told.
-    pub(crate) fn fact(&self, invoice: &Invoice, kind: FactKind) -> Fact {
-        Fact {
-            kind,
-            origin: self.context.origin,
-            recorded_at: Some(self.wall_earliest()),
-            status: invoice.status(),
-        }
+/// Builds a fact that the sender of the current command has told.
+pub(crate) fn new_fact(cx: &Context, invoice: &Invoice, kind: FactKind) -> Fact {
+    Fact {
+        kind,
+        origin: cx.origin,
+        recorded_at: Some(cx.wall_earliest()),
+        status: invoice.status(),
     }
+}
 
-    /// Appends a fact that the sender of the current command has told. Unless the fact can change
-    /// no sum, the caller must be inside of [`Ledger::change_money`].
-    pub(crate) fn append_fact(&self, invoice: &mut InvoiceHandle, kind: FactKind) {
-        self.append_from(self.context.origin, invoice, kind);
+/// Appends a fact that the sender of the current command has told. Unless the fact can change
+/// no sum, the caller must be inside of [`change_money`].
+pub(crate) fn append_fact(cx: &Context, invoice: &mut InvoiceHandle, kind: FactKind) {
+    append_from(cx, cx.origin, invoice, kind);
+}
+
+/// Like [`append_fact`], with another origin.
+pub(crate) fn append_from(
+    cx: &Context,
+    origin: Origin,
+    invoice: &mut InvoiceHandle,
+    kind: FactKind,
+) {
+    let fact = Fact {
+        origin,
+        ..new_fact(cx, invoice, kind)
+    };
+    if is_correction(&fact) {
+        note_correction(cx, invoice);
     }
+    let invoice = invoice.change();
+    invoice.account_cache.clear();
+    let journal = invoice.open_journal();
+    journal.reserve_exact(1);
+    journal.push(fact);
+}
 
-    /// Like [`Ledger::append_fact`], with another origin.
-    pub(crate) fn append_from(&self, origin: Origin, invoice: &mut InvoiceHandle, kind: FactKind) {
-        let fact = Fact {
-            origin,
-            ..self.fact(invoice, kind)
+/// Updates the record's copies of its journal, and audits each payment that no longer counts.
+/// Returns the account.
+pub(super) fn follow_journal(cx: &mut Context, invoice: &mut InvoiceHandle) -> Arc<Account> {
+    let account = invoice.account();
+    let evidence = cx.evidence.take().unwrap_or_else(|| {
+        Evidence::new("it no longer counts on the invoice of its payment").expect("a short text")
+    });
+    for gone in invoice.change().update_copies(&account, &evidence) {
+        let what = AuditEvent::PaymentStruck {
+            reference: gone.reference,
+            evidence: evidence.clone(),
         };
-        if is_correction(&fact) {
-            self.note_correction(invoice);
-        }
-        let invoice = invoice.change();
-        invoice.account_cache.clear();
-        let journal = invoice.open_journal();
-        journal.reserve_exact(1);
-        journal.push(fact);
+        cx.append_audit(
+            what,
+            Some(&invoice.id),
+            FencingToken::NONE,
+            Some(gone.number),
+        );
     }
+    account
+}
 
-    /// Updates the record's copies of its journal, and audits each payment that no longer counts.
-    /// Returns the account.
-    pub(super) fn follow_journal(&mut self, invoice: &mut InvoiceHandle) -> Arc<Account> {
-        let account = invoice.account();
-        let evidence = self.context.evidence.take().unwrap_or_else(|| {
-            Evidence::new("it no longer counts on the invoice of its payment")
-                .expect("a short text")
-        });
-        for gone in invoice.change().update_copies(&account, &evidence) {
-            let what = AuditEvent::PaymentStruck {
-                reference: gone.reference,
-                evidence: evidence.clone(),
-            };
-            self.append_audit(
-                what,
-                Some(&invoice.id),
-                FencingToken::NONE,
-                Some(gone.number),
-            );
-        }
-        account
+/// Runs `change`, which appends facts to the invoice's journal, and then everything that
+/// follows from them.
+pub(crate) fn change_money(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    cause: MoneyChangeCause,
+    change: impl FnOnce(&mut Context, &mut InvoiceHandle),
+) {
+    let before = invoice.balance();
+    let due_before = before.due;
+    let was_open = invoice.is_open();
+    invoice.change().open_journal();
+    adopt_one_sum(cx, invoice);
+    let was_stopped = invoice.is_stopped_by_loss();
+    let asked_about_refund = matches!(invoice.phase, Phase::Review(_))
+        && invoice
+            .account()
+            .asked(Question::RefundPurpose)
+            .next()
+            .is_some();
+    let was_waiting = invoice.is_in_review_for_lost_change()
+        || (matches!(invoice.phase, Phase::Review(_)) && invoice.asks_about_payer());
+    change(cx, invoice);
+    answer_payer_questions(cx, invoice);
+    let is_first_statement = invoice.awaits_debt() && invoice.submission.is_some();
+    if is_first_statement {
+        match_early_entries(cx, invoice);
     }
-
-    /// Runs `change`, which appends facts to the invoice's journal, and then everything that
-    /// follows from them.
-    pub(crate) fn change_money(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        cause: MoneyChangeCause,
-        change: impl FnOnce(&mut Self, &mut InvoiceHandle),
-    ) {
-        let before = invoice.balance();
-        let due_before = before.due;
-        let was_open = invoice.is_open();
-        invoice.change().open_journal();
-        self.adopt_one_sum(invoice);
-        let was_stopped = invoice.is_stopped_by_loss();
-        let asked_about_refund = matches!(invoice.phase, Phase::Review(_))
-            && invoice
-                .account()
-                .asked(Question::RefundPurpose)
-                .next()
-                .is_some();
-        let was_waiting = invoice.is_in_review_for_lost_change()
-            || (matches!(invoice.phase, Phase::Review(_)) && invoice.asks_about_payer());
-        change(self, invoice);
-        self.answer_payer_questions(invoice);
-        let is_first_statement = invoice.awaits_debt() && invoice.submission.is_some();
-        if is_first_statement {
-            self.match_early_entries(invoice);
-        }
-        let mut account = self.follow_journal(invoice);
-        if has_row_returned(invoice, &account) {
-            self.append_from(Origin::Ledger, invoice, FactKind::RowReturned);
-            invoice.change().extension.stop_reason = None;
-            account = invoice.account();
-        }
-        // The ledger compares a sign with the debt only once: as soon as it has both.
-        let is_sign = |fact: &Fact| matches!(fact.kind, FactKind::LostChangeFound(_));
-        let is_new_sign = invoice.journal().last().is_some_and(is_sign);
-        if (is_new_sign || is_first_statement) && invoice.explains_lost_change(&account) {
-            let due = account.balance.due;
-            self.append_from(Origin::Ledger, invoice, FactKind::LostChangeEnded { due });
-            account = invoice.account();
-        }
-        self.follow_shared_change(invoice, &account);
-        self.note_late_return(invoice, &account, before.owed);
-
+    let mut account = follow_journal(cx, invoice);
+    if has_row_returned(invoice, &account) {
+        append_from(cx, Origin::Ledger, invoice, FactKind::RowReturned);
+        invoice.change().extension.stop_reason = None;
+        account = invoice.account();
+    }
+    // The ledger compares a sign with the debt only once: as soon as it has both.
+    let is_sign = |fact: &Fact| matches!(fact.kind, FactKind::LostChangeFound(_));
+    let is_new_sign = invoice.journal().last().is_some_and(is_sign);
+    if (is_new_sign || is_first_statement) && invoice.explains_lost_change(&account) {
         let due = account.balance.due;
-        if due > due_before {
-            self.context.newly_due.push(invoice.id.clone());
-        }
-        let is_outdated = due != due_before
-            || invoice.has_closed_row()
-            || invoice.review_reason(&account).is_some();
-        if is_outdated && rule!(ChangedAmountWithdrawsAttempt) {
-            self.withdraw_outdated(invoice);
-            self.close_object(invoice);
-        }
-        // A fact that ends the question about a refund is as good as an operator's answer. A strike
-        // starts no charge, though.
-        let is_strike = |fact: &Fact| matches!(fact.kind, FactKind::Struck { .. });
-        let is_answered = asked_about_refund && !invoice.journal().last().is_some_and(is_strike);
-        let cause = if is_answered && invoice.review_reason(&account).is_none() {
-            MoneyChangeCause::Correction
-        } else {
-            cause
-        };
-        let is_correction = cause == MoneyChangeCause::Correction;
-        let has_wait_ended = was_waiting && invoice.review_reason(&account).is_none();
-        let cause = if has_wait_ended && !is_correction {
-            MoneyChangeCause::WaitEnded
-        } else {
-            cause
-        };
-        if is_correction && due > 0 && (due > due_before || !was_open || was_stopped) {
-            let until = self.scalars.now.plus(CORRECTION_GRACE_MS);
-            invoice.change().extension.grace_until = Some(until);
-        }
-        // An undo returns a FAILED invoice to its schedule only if the mistake has ended that.
-        let cause = if is_correction && invoice.phase == Phase::Failed && !was_stopped {
-            MoneyChangeCause::Other
-        } else {
-            cause
-        };
-        self.decide_status(invoice, &account, cause);
-        // The bank took our 80 back before the debt was stated again. Only an operator charges
-        // anew.
-        if is_first_statement && invoice.phase == Phase::Ready && account.balance.disputed > 0 {
-            self.close_invoice(invoice, Phase::Failed, AuditEvent::Failed);
-        }
-        if was_open && due != due_before && due > 0 {
-            self.forget_amount_refusals(invoice, due < due_before);
-        }
-        self.after_attempt(invoice);
-        // A job has asked for 50, and a deposit of 30 comes first. No worker may charge it 20.
-        if invoice
-            .extension
-            .only_amount
-            .is_some_and(|amount| amount.get() != due)
-        {
-            self.end_request(invoice);
-        }
-    }
-
-    pub(crate) fn withdraw_outdated(&mut self, invoice: &mut InvoiceHandle) {
-        let Some(attempt) = invoice
-            .unresolved_attempt()
-            .filter(|attempt| attempt.state == AttemptState::Open)
-        else {
-            return;
-        };
-        let number = Some(attempt.number);
-        invoice.change().slot.withdraw();
-        invoice.change().end_waits(self.scalars.now);
-        let id = Some(&invoice.id);
-        self.append_audit(AuditEvent::AttemptOutdated, id, FencingToken::NONE, number);
-    }
-
-    /// Sets the status that the account asks for. An unresolved attempt may still charge, so the
-    /// decision waits for its end.
-    pub(crate) fn decide_status(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        account: &Account,
-        cause: MoneyChangeCause,
-    ) {
-        let review = invoice.review_reason(account);
-        let is_contradiction = review.is_some() && cause == MoneyChangeCause::Contradiction;
-        if invoice.unresolved_attempt().is_some() && !is_contradiction {
-            return self.await_attempt(invoice, review.is_some());
-        }
-        let is_cancelled = account.book.cancellation.is_some();
-        let is_due = account.balance.due > 0 || invoice.submission.is_none();
-        let is_undoing_failure =
-            cause == MoneyChangeCause::Correction && invoice.phase == Phase::Failed;
-        if (review.is_some() || !is_due) && !is_cancelled && !is_undoing_failure {
-            self.suspend_schedule(invoice);
-        }
-        if let Some(reason) = review {
-            self.review_money(invoice, account, reason, cause);
-        } else if invoice.awaits_debt() && !is_cancelled {
-            self.move_to(invoice, Phase::Ready, AuditEvent::Requeued { reason: None });
-        } else if is_due && !invoice.awaits_debt() {
-            self.decide_collection(invoice, account, cause);
-        } else if self.withdraw_unsent(invoice).is_some() {
-            self.move_to(invoice, Phase::Ready, AuditEvent::Requeued { reason: None });
-        } else if account.is_paid() {
-            if invoice.extension.rise.is_some() {
-                invoice.change().extension.rise = None;
-            }
-            self.move_to(invoice, Phase::Paid, AuditEvent::Paid);
-        } else {
-            self.close_as_cancelled(invoice, account);
-        }
-    }
-
-    /// Lets a worker end a withdrawn attempt, which it can do only outside of a review.
-    fn await_attempt(&mut self, invoice: &mut InvoiceHandle, needs_review: bool) {
-        let is_unanswered = invoice.phase == Phase::Review(ReviewReason::Unanswered);
-        if invoice.has_withdrawn_attempt() && !needs_review && !is_unanswered {
-            // After a review, the end of the attempt sets the schedule.
-            if matches!(invoice.phase, Phase::Review(_)) && !invoice.is_cancelled() {
-                invoice.change().extension.suspended = None;
-            }
-            self.move_to(invoice, Phase::Ready, AuditEvent::Requeued { reason: None });
-        }
-        self.review_if_unanswered(invoice);
-    }
-
-    /// Decides whether workers go on with an invoice on which something is due, or only an operator
-    /// starts the next charge.
-    fn decide_collection(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        account: &Account,
-        cause: MoneyChangeCause,
-    ) {
-        let resumes = match (invoice.phase, cause) {
-            // Without the mistake, a loss would have come while the invoice was closed.
-            (Phase::Ready, MoneyChangeCause::Correction) if account.is_stopped_by_loss => true,
-            // A cancellation was undone while its attempt was being withdrawn.
-            (Phase::Ready, _) => invoice.extension.suspended.is_some(),
-            (_, MoneyChangeCause::Correction) => true,
-            (Phase::Review(_), MoneyChangeCause::WaitEnded) => true,
-            (Phase::Review(_) | Phase::Cancelled, MoneyChangeCause::RowRead) => true,
-            (Phase::Review(_), MoneyChangeCause::Answer) => !was_charged_or_lost(account),
-            _ => false,
-        };
-        let goes_on = if resumes && invoice.submission.is_some() {
-            !account.is_stopped_by_loss && invoice.change().resume_schedule()
-        } else {
-            invoice.phase == Phase::Ready
-        };
-        // No worker charges a row that says it is paid, or an invoice that had failed.
-        if goes_on && !invoice.has_closed_row() && !invoice.had_failed() {
-            self.move_to(invoice, Phase::Ready, AuditEvent::Requeued { reason: None });
-        } else {
-            self.move_to(invoice, Phase::Failed, AuditEvent::Failed);
-        }
-    }
-
-    /// Closes an invoice on which nothing is due, and which no payments cover. A closed row cancels
-    /// it until a worker or an operator requeues it, even if the row opens again.
-    fn close_as_cancelled(&mut self, invoice: &mut InvoiceHandle, account: &Account) {
-        let by_row = match account.book.cancellation {
-            Some(cancellation) => cancellation.by_row,
-            None => account.is_closed_by_row(),
-        };
-        if by_row && account.book.cancellation.is_none() {
-            let cancelled = FactKind::Cancelled { by_row };
-            let after = invoice.account_after([self.fact(invoice, cancelled.clone())]);
-            if after.review_reason().is_none() {
-                self.append_from(Origin::Ledger, invoice, cancelled);
-            }
-        }
-        let reason = Evidence::new(ROW_CLOSED)
-            .ok()
-            .filter(|_| by_row || account.is_void());
-        self.move_to(
+        append_from(
+            cx,
+            Origin::Ledger,
             invoice,
-            Phase::Cancelled,
-            AuditEvent::InvoiceCancelled { reason },
+            FactKind::LostChangeEnded { due },
+        );
+        account = invoice.account();
+    }
+    follow_shared_change(cx, invoice, &account);
+    note_late_return(cx, invoice, &account, before.owed);
+
+    let due = account.balance.due;
+    if due > due_before {
+        cx.effects.newly_due.push(invoice.id.clone());
+    }
+    let is_outdated =
+        due != due_before || invoice.has_closed_row() || invoice.review_reason(&account).is_some();
+    if is_outdated && rule!(ChangedAmountWithdrawsAttempt) {
+        withdraw_outdated(cx, invoice);
+        close_object(cx, invoice);
+    }
+    // A fact that ends the question about a refund is as good as an operator's answer. A strike
+    // starts no charge, though.
+    let is_strike = |fact: &Fact| matches!(fact.kind, FactKind::Struck { .. });
+    let is_answered = asked_about_refund && !invoice.journal().last().is_some_and(is_strike);
+    let cause = if is_answered && invoice.review_reason(&account).is_none() {
+        MoneyChangeCause::Correction
+    } else {
+        cause
+    };
+    let is_correction = cause == MoneyChangeCause::Correction;
+    let has_wait_ended = was_waiting && invoice.review_reason(&account).is_none();
+    let cause = if has_wait_ended && !is_correction {
+        MoneyChangeCause::WaitEnded
+    } else {
+        cause
+    };
+    if is_correction && due > 0 && (due > due_before || !was_open || was_stopped) {
+        let until = cx.scalars.now.plus(CORRECTION_GRACE_MS);
+        invoice.change().extension.grace_until = Some(until);
+    }
+    // An undo returns a FAILED invoice to its schedule only if the mistake has ended that.
+    let cause = if is_correction && invoice.phase == Phase::Failed && !was_stopped {
+        MoneyChangeCause::Other
+    } else {
+        cause
+    };
+    decide_status(cx, invoice, &account, cause);
+    // The bank took our 80 back before the debt was stated again. Only an operator charges
+    // anew.
+    if is_first_statement && invoice.phase == Phase::Ready && account.balance.disputed > 0 {
+        close_invoice(cx, invoice, Phase::Failed, AuditEvent::Failed);
+    }
+    if was_open && due != due_before && due > 0 {
+        forget_amount_refusals(cx, invoice, due < due_before);
+    }
+    after_attempt(cx, invoice);
+    // A job has asked for 50, and a deposit of 30 comes first. No worker may charge it 20.
+    if invoice
+        .extension
+        .only_amount
+        .is_some_and(|amount| amount.get() != due)
+    {
+        end_request(cx, invoice);
+    }
+}
+
+pub(crate) fn withdraw_outdated(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    let Some(attempt) = invoice
+        .unresolved_attempt()
+        .filter(|attempt| attempt.state == AttemptState::Open)
+    else {
+        return;
+    };
+    let number = Some(attempt.number);
+    invoice.change().slot.withdraw();
+    invoice.change().end_waits(cx.scalars.now);
+    let id = Some(&invoice.id);
+    cx.append_audit(AuditEvent::AttemptOutdated, id, FencingToken::NONE, number);
+}
+
+/// Sets the status that the account asks for. An unresolved attempt may still charge, so the
+/// decision waits for its end.
+pub(crate) fn decide_status(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    account: &Account,
+    cause: MoneyChangeCause,
+) {
+    let review = invoice.review_reason(account);
+    let is_contradiction = review.is_some() && cause == MoneyChangeCause::Contradiction;
+    if invoice.unresolved_attempt().is_some() && !is_contradiction {
+        return await_attempt(cx, invoice, review.is_some());
+    }
+    let is_cancelled = account.book.cancellation.is_some();
+    let is_due = account.balance.due > 0 || invoice.submission.is_none();
+    let is_undoing_failure =
+        cause == MoneyChangeCause::Correction && invoice.phase == Phase::Failed;
+    if (review.is_some() || !is_due) && !is_cancelled && !is_undoing_failure {
+        suspend_schedule(cx, invoice);
+    }
+    if let Some(reason) = review {
+        review_money(cx, invoice, account, reason, cause);
+    } else if invoice.awaits_debt() && !is_cancelled {
+        move_to(
+            cx,
+            invoice,
+            Phase::Ready,
+            AuditEvent::Requeued { reason: None },
+        );
+    } else if is_due && !invoice.awaits_debt() {
+        decide_collection(cx, invoice, account, cause);
+    } else if withdraw_unsent(cx, invoice).is_some() {
+        move_to(
+            cx,
+            invoice,
+            Phase::Ready,
+            AuditEvent::Requeued { reason: None },
+        );
+    } else if account.is_paid() {
+        if invoice.extension.rise.is_some() {
+            invoice.change().extension.rise = None;
+        }
+        move_to(cx, invoice, Phase::Paid, AuditEvent::Paid);
+    } else {
+        close_as_cancelled(cx, invoice, account);
+    }
+}
+
+/// Lets a worker end a withdrawn attempt, which it can do only outside of a review.
+fn await_attempt(cx: &mut Context, invoice: &mut InvoiceHandle, needs_review: bool) {
+    let is_unanswered = invoice.phase == Phase::Review(ReviewReason::Unanswered);
+    if invoice.has_withdrawn_attempt() && !needs_review && !is_unanswered {
+        // After a review, the end of the attempt sets the schedule.
+        if matches!(invoice.phase, Phase::Review(_)) && !invoice.is_cancelled() {
+            invoice.change().extension.suspended = None;
+        }
+        move_to(
+            cx,
+            invoice,
+            Phase::Ready,
+            AuditEvent::Requeued { reason: None },
         );
     }
+    review_if_unanswered(cx, invoice);
+}
 
-    fn move_to(&mut self, invoice: &mut InvoiceHandle, phase: Phase, what: AuditEvent) {
-        if invoice.phase != phase {
-            self.close_invoice(invoice, phase, what);
-        }
-    }
-
-    /// Remembers how an open invoice is being collected, before money or a cancellation closes it.
-    /// Stores nothing if workers could simply charge it.
-    pub(super) fn suspend_schedule(&self, invoice: &mut InvoiceHandle) {
-        // The schedule from before a loss or a look-up is stored already.
-        if !invoice.is_open() || invoice.is_stopped_by_loss() || invoice.is_suspended_for_look_up()
-        {
-            return;
-        }
-        let before_customer = invoice.extension.before_customer;
-        let order = invoice.extension.order.as_deref();
-        let schedule = SuspendedSchedule {
-            was_failed: invoice.has_failed() || invoice.is_declined_for_good(),
-            next_try: before_customer.map_or(invoice.next_try, |before| before.next_try),
-            reason: invoice
-                .notes
-                .as_ref()
-                .and_then(|notes| notes.reason.clone()),
-            declines: order
-                .map(|order| order.declines.clone())
-                .unwrap_or_default(),
-        };
-        let is_needed = schedule.was_failed
-            || schedule.next_try > self.scalars.now
-            || !schedule.declines.is_empty();
-        invoice.change().extension.suspended = is_needed.then(|| Box::new(schedule));
-    }
-
-    fn review_money(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        account: &Account,
-        reason: ReviewReason,
-        cause: MoneyChangeCause,
-    ) {
-        let is_news = matches!(
-            cause,
-            MoneyChangeCause::Payment | MoneyChangeCause::Contradiction
-        ) || !matches!(invoice.phase, Phase::Review(_));
-        let is_about_debt = matches!(
-            reason,
-            ReviewReason::RowRaised | ReviewReason::VoidRow | ReviewReason::LostChange
+/// Decides whether workers go on with an invoice on which something is due, or only an operator
+/// starts the next charge.
+fn decide_collection(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    account: &Account,
+    cause: MoneyChangeCause,
+) {
+    let resumes = match (invoice.phase, cause) {
+        // Without the mistake, a loss would have come while the invoice was closed.
+        (Phase::Ready, MoneyChangeCause::Correction) if account.is_stopped_by_loss => true,
+        // A cancellation was undone while its attempt was being withdrawn.
+        (Phase::Ready, _) => invoice.extension.suspended.is_some(),
+        (_, MoneyChangeCause::Correction) => true,
+        (Phase::Review(_), MoneyChangeCause::WaitEnded) => true,
+        (Phase::Review(_) | Phase::Cancelled, MoneyChangeCause::RowRead) => true,
+        (Phase::Review(_), MoneyChangeCause::Answer) => !was_charged_or_lost(account),
+        _ => false,
+    };
+    let goes_on = if resumes && invoice.submission.is_some() {
+        !account.is_stopped_by_loss && invoice.change().resume_schedule()
+    } else {
+        invoice.phase == Phase::Ready
+    };
+    // No worker charges a row that says it is paid, or an invoice that had failed.
+    if goes_on && !invoice.has_closed_row() && !invoice.had_failed() {
+        move_to(
+            cx,
+            invoice,
+            Phase::Ready,
+            AuditEvent::Requeued { reason: None },
         );
-        if is_news
-            && !is_about_debt
-            && let Some(charge) = invoice.charges.last()
-            && !invoice.asks_only_about_others()
-            && !account.is_above_lower_total()
-        {
-            // A second id counts for nothing yet, and may still be a second payment.
-            let second_id = account.asked(Question::SecondId).last();
-            self.raise_alarm(&invoice.id, second_id.unwrap_or(&charge.reference), reason);
-            if second_id.is_some() || invoice.has_money_in_excess() {
-                self.count_excess_alarm();
-            }
-        }
-        if is_news || invoice.phase != Phase::Review(reason) {
-            // After the review, a wait from before it must not count as a stall.
-            invoice.change().extension.unpaid.take_if(|unpaid| {
-                use UnpaidCause::{Held, OtherPaymentRunning, Temporary};
-                matches!(unpaid.cause, Held | OtherPaymentRunning | Temporary)
-            });
-            self.put_in_review(invoice, reason);
+    } else {
+        move_to(cx, invoice, Phase::Failed, AuditEvent::Failed);
+    }
+}
+
+/// Closes an invoice on which nothing is due, and which no payments cover. A closed row cancels
+/// it until a worker or an operator requeues it, even if the row opens again.
+fn close_as_cancelled(cx: &mut Context, invoice: &mut InvoiceHandle, account: &Account) {
+    let by_row = match account.book.cancellation {
+        Some(cancellation) => cancellation.by_row,
+        None => account.is_closed_by_row(),
+    };
+    if by_row && account.book.cancellation.is_none() {
+        let cancelled = FactKind::Cancelled { by_row };
+        let after = invoice.account_after([new_fact(cx, invoice, cancelled.clone())]);
+        if after.review_reason().is_none() {
+            append_from(cx, Origin::Ledger, invoice, cancelled);
         }
     }
+    let reason = Evidence::new(ROW_CLOSED)
+        .ok()
+        .filter(|_| by_row || account.is_void());
+    move_to(
+        cx,
+        invoice,
+        Phase::Cancelled,
+        AuditEvent::InvoiceCancelled { reason },
+    );
+}
 
-    pub(crate) fn raise_alarm(
-        &mut self,
-        id: &InvoiceId,
-        payment: &Reference,
-        reason: ReviewReason,
-    ) {
-        self.scalars.charge_alarms += 1;
-        self.context.alarms.push(Alarm {
-            invoice: id.clone(),
-            reference: payment.clone(),
+fn move_to(cx: &mut Context, invoice: &mut InvoiceHandle, phase: Phase, what: AuditEvent) {
+    if invoice.phase != phase {
+        close_invoice(cx, invoice, phase, what);
+    }
+}
+
+/// Remembers how an open invoice is being collected, before money or a cancellation closes it.
+/// Stores nothing if workers could simply charge it.
+pub(super) fn suspend_schedule(cx: &Context, invoice: &mut InvoiceHandle) {
+    // The schedule from before a loss or a look-up is stored already.
+    if !invoice.is_open() || invoice.is_stopped_by_loss() || invoice.is_suspended_for_look_up() {
+        return;
+    }
+    let before_customer = invoice.extension.before_customer;
+    let order = invoice.extension.order.as_deref();
+    let schedule = SuspendedSchedule {
+        was_failed: invoice.has_failed() || invoice.is_declined_for_good(),
+        next_try: before_customer.map_or(invoice.next_try, |before| before.next_try),
+        reason: invoice
+            .notes
+            .as_ref()
+            .and_then(|notes| notes.reason.clone()),
+        declines: order
+            .map(|order| order.declines.clone())
+            .unwrap_or_default(),
+    };
+    let is_needed =
+        schedule.was_failed || schedule.next_try > cx.scalars.now || !schedule.declines.is_empty();
+    invoice.change().extension.suspended = is_needed.then(|| Box::new(schedule));
+}
+
+fn review_money(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    account: &Account,
+    reason: ReviewReason,
+    cause: MoneyChangeCause,
+) {
+    let is_news = matches!(
+        cause,
+        MoneyChangeCause::Payment | MoneyChangeCause::Contradiction
+    ) || !matches!(invoice.phase, Phase::Review(_));
+    let is_about_debt = matches!(
+        reason,
+        ReviewReason::RowRaised | ReviewReason::VoidRow | ReviewReason::LostChange
+    );
+    if is_news
+        && !is_about_debt
+        && let Some(charge) = invoice.charges.last()
+        && !invoice.asks_only_about_others()
+        && !account.is_above_lower_total()
+    {
+        // A second id counts for nothing yet, and may still be a second payment.
+        let second_id = account.asked(Question::SecondId).last();
+        raise_alarm(
+            cx,
+            &invoice.id,
+            second_id.unwrap_or(&charge.reference),
             reason,
+        );
+        if second_id.is_some() || invoice.has_money_in_excess() {
+            count_excess_alarm(cx);
+        }
+    }
+    if is_news || invoice.phase != Phase::Review(reason) {
+        // After the review, a wait from before it must not count as a stall.
+        invoice.change().extension.unpaid.take_if(|unpaid| {
+            use UnpaidCause::{Held, OtherPaymentRunning, Temporary};
+            matches!(unpaid.cause, Held | OtherPaymentRunning | Temporary)
         });
+        put_in_review(cx, invoice, reason);
     }
+}
+
+pub(crate) fn raise_alarm(
+    cx: &mut Context,
+    id: &InvoiceId,
+    payment: &Reference,
+    reason: ReviewReason,
+) {
+    cx.scalars.charge_alarms += 1;
+    cx.effects.alarms.push(Alarm {
+        invoice: id.clone(),
+        reference: payment.clone(),
+        reason,
+    });
 }
 
 impl Invoice {

@@ -6,18 +6,38 @@
 
 use billing_account::{Account, Line, Question, standing_facts};
 
-use super::status::MoneyChangeCause;
+use super::awaited::cancel_debt;
+use super::decisions::{accept_new_rules, append_facts, explain_refund};
+use super::entries::check_credit;
+use super::lost_changes::confirm_due;
+use super::payers::disown_payment;
+use super::returns::audit_void;
+use super::status::{MoneyChangeCause, append_fact, change_money};
 use crate::audit::AuditEvent;
 use crate::command::{Act, Action, CorrectEntry, RecordMoney, StrikePayment, UndoAction};
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, Evidence, FencingToken, InvoiceId, Reference};
 use crate::journal::{EntryDate, Fact, FactKind, Origin};
 use crate::journal_view::{ActionKind, UndoWarning, UndoableAction};
+use crate::ledger::Ledger;
+use crate::ledger::attempt::settle::resolve_charge;
+use crate::ledger::collection::deferrals::defer;
+use crate::ledger::collection::failed_refunds::check_failed_refunds;
+use crate::ledger::collection::late_returns::check_late_return;
+use crate::ledger::collection::repeats::accept_repeats;
+use crate::ledger::legacy::branches::corrects_guessed_amounts;
+use crate::ledger::own_charge::answers::answer_entry;
+use crate::ledger::own_charge::dates::resolve_on;
+use crate::ledger::own_charge::look_up::check_look_up;
+use crate::ledger::own_charge::money_back::doubt_money_back;
+use crate::ledger::own_charge::waivers::{give_up, reopen};
+use crate::ledger::record::context::{ActContext, Context};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
+use crate::ledger::rows::readings::state_total;
+use crate::ledger::rows::rises::accept_rise;
 use crate::ledger::rows::void_rows::splits_of_answer;
 use crate::ledger::sharing::splits::check_keeps_outflows;
-use crate::ledger::{ActContext, Ledger};
 use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
 
@@ -30,8 +50,8 @@ impl Ledger {
             let bound = format!("{version}: the invoice has changed since it was read");
             return Err(invalid("version", bound));
         }
-        self.context.origin = Origin::Operator;
-        self.context.act = ActContext {
+        self.cx.origin = Origin::Operator;
+        self.cx.act = ActContext {
             confirmed: act.confirmed,
             has_version: act.version.is_some(),
             ..ActContext::default()
@@ -42,20 +62,19 @@ impl Ledger {
                 day,
                 even_if_paid,
             } => {
-                self.context.act.day = *day;
-                self.context.act.even_if_paid = *even_if_paid;
+                self.cx.act.day = *day;
+                self.cx.act.even_if_paid = *even_if_paid;
                 self.record_typed(money)
             }
             Action::Strike(strike) => self.strike(strike),
-            Action::Cancel(debt) => self.on_invoice_or_new(id, debt, Self::cancel_debt),
-            Action::Resolve(resolve) => self.on_invoice_or_new(id, resolve, Self::resolve),
-            Action::ResolveOn { resolve, date } => self
-                .with_invoice_or_new(id, |ledger, invoice| {
-                    ledger.resolve_on(invoice, resolve, *date)
-                }),
+            Action::Cancel(debt) => self.on_invoice_or_new(id, debt, cancel_debt),
+            Action::Resolve(resolve) => self.on_invoice_or_new(id, resolve, resolve_charge),
+            Action::ResolveOn { resolve, date } => {
+                self.with_invoice_or_new(id, |cx, invoice| resolve_on(cx, invoice, resolve, *date))
+            }
             Action::AnswerEntry { entry, answer, .. } => {
-                self.on_invoice(id, &(), |ledger, invoice, ()| {
-                    ledger.answer_entry(invoice, entry, answer)
+                self.on_invoice(id, &(), |cx, invoice, ()| {
+                    answer_entry(cx, invoice, entry, answer)
                 })
             }
             Action::Split {
@@ -63,64 +82,60 @@ impl Ledger {
                 even_if_unknown,
             } => self.split_payment(split, *even_if_unknown),
             Action::Correct(correct) => {
-                self.mend(id, |ledger, invoice| ledger.correct(invoice, correct))
+                self.mend(id, |cx, invoice| correct_entry(cx, invoice, correct))
             }
             Action::Undo(undo) => {
                 let invoice = self.known_invoice(id)?;
                 let undoable = self.undoable(invoice, &invoice.account());
-                self.mend(id, |ledger, invoice| ledger.undo(invoice, undo, &undoable))
+                self.mend(id, |cx, invoice| undo_action(cx, invoice, undo, &undoable))
             }
             Action::ExplainRefund {
                 refund, was_gift, ..
-            } => self.on_invoice(id, refund, |ledger, invoice, refund| {
-                ledger.explain_refund(invoice, refund, *was_gift)
+            } => self.on_invoice(id, refund, |cx, invoice, refund| {
+                explain_refund(cx, invoice, refund, *was_gift)
             }),
-            Action::AcceptRise { open, .. } => {
-                self.on_invoice(id, open, |ledger, invoice, open| {
-                    ledger.accept_rise(invoice, *open)
-                })
-            }
+            Action::AcceptRise { open, .. } => self.on_invoice(id, open, |cx, invoice, open| {
+                accept_rise(cx, invoice, *open)
+            }),
             Action::ConfirmDue { amount, .. } => {
                 let invoice = self.known_invoice(id)?;
                 let step = self.next_step(invoice, &invoice.account());
-                self.on_invoice(id, amount, |ledger, invoice, amount| {
-                    ledger.confirm_due(invoice, *amount, step)
+                self.on_invoice(id, amount, |cx, invoice, amount| {
+                    confirm_due(cx, invoice, *amount, step)
                 })
             }
             Action::StateTotal { total, other, .. } => {
-                self.on_invoice(id, &(), |ledger, invoice, ()| {
-                    ledger.state_total(invoice, *total, *other)
+                self.on_invoice(id, &(), |cx, invoice, ()| {
+                    state_total(cx, invoice, *total, *other)
                 })
             }
-            Action::Defer { deferral, .. } => self.on_invoice(id, &(), |ledger, invoice, ()| {
-                ledger.defer(invoice, deferral.as_ref())
+            Action::Defer { deferral, .. } => self.on_invoice(id, &(), |cx, invoice, ()| {
+                defer(cx, invoice, deferral.as_ref())
             }),
-            Action::CheckFailedRefunds { .. } => self.on_invoice(id, &(), |ledger, invoice, ()| {
-                ledger.check_failed_refunds(invoice)
-            }),
+            Action::CheckFailedRefunds { .. } => {
+                self.on_invoice(id, &(), |cx, invoice, ()| check_failed_refunds(cx, invoice))
+            }
             Action::CheckLookUp { .. } => {
-                self.on_invoice(id, &(), |ledger, invoice, ()| ledger.check_look_up(invoice))
+                self.on_invoice(id, &(), |cx, invoice, ()| check_look_up(cx, invoice))
             }
-            Action::CheckLateReturn { .. } => self.on_invoice(id, &(), |ledger, invoice, ()| {
-                ledger.check_late_return(invoice)
+            Action::CheckLateReturn { .. } => {
+                self.on_invoice(id, &(), |cx, invoice, ()| check_late_return(cx, invoice))
+            }
+            Action::GiveUp { amount, .. } => self.on_invoice(id, amount, |cx, invoice, amount| {
+                give_up(cx, invoice, *amount)
             }),
-            Action::GiveUp { amount, .. } => {
-                self.on_invoice(id, amount, |ledger, invoice, amount| {
-                    ledger.give_up(invoice, *amount)
-                })
-            }
             Action::Reopen { amount, reason, .. } => {
-                self.on_invoice(id, amount, |ledger, invoice, amount| {
-                    ledger.reopen(invoice, *amount, reason.clone())
+                self.on_invoice(id, amount, |cx, invoice, amount| {
+                    reopen(cx, invoice, *amount, reason.clone())
                 })
             }
             Action::DecideVoidRow { answer, .. } => self.decide_void_row(id, answer),
-            Action::AcceptNewRules { .. } => self.on_invoice(id, &(), |ledger, invoice, ()| {
-                ledger.accept_new_rules(invoice)
-            }),
-            Action::AcceptRepeats { .. } => self.on_invoice(id, &(), |ledger, invoice, ()| {
-                ledger.accept_repeats(invoice)
-            }),
+            Action::AcceptNewRules { .. } => {
+                self.on_invoice(id, &(), |cx, invoice, ()| accept_new_rules(cx, invoice))
+            }
+            Action::AcceptRepeats { .. } => {
+                self.on_invoice(id, &(), |cx, invoice, ()| accept_repeats(cx, invoice))
+            }
         }
     }
 
@@ -150,12 +165,12 @@ impl Ledger {
             amount: record.amount,
             date: record.at.map(|at| EntryDate {
                 at,
-                day: self.context.act.day,
+                day: self.cx.act.day,
             }),
             reason: None,
         };
-        self.mend(&record.invoice, |ledger, invoice| {
-            ledger.correct(invoice, &correct)
+        self.mend(&record.invoice, |cx, invoice| {
+            correct_entry(cx, invoice, &correct)
         })
     }
 
@@ -164,10 +179,10 @@ impl Ledger {
     fn mend(
         &mut self,
         id: &InvoiceId,
-        change: impl FnOnce(&mut Self, &mut InvoiceHandle) -> Result<Reply, Rejection>,
+        change: impl FnOnce(&mut Context, &mut InvoiceHandle) -> Result<Reply, Rejection>,
     ) -> Result<Reply, Rejection> {
         let before = self.invoice(id).map(Invoice::account);
-        let reply = self.on_invoice(id, &(), |ledger, invoice, ()| change(ledger, invoice))?;
+        let reply = self.on_invoice(id, &(), |cx, invoice, ()| change(cx, invoice))?;
         let (Some(before), Some(after)) = (before, self.invoice(id).map(Invoice::account)) else {
             return Ok(reply);
         };
@@ -211,231 +226,232 @@ impl Ledger {
             let payment = (holder.id.clone(), id.clone());
             self.append_split(&payment, &strike.invoice, 0, MoneyChangeCause::Other);
         }
-        self.on_invoice(&strike.invoice, strike, Self::strike_entry)
+        self.on_invoice(&strike.invoice, strike, strike_entry)
     }
+}
 
-    fn strike_entry(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        strike: &StrikePayment,
-    ) -> Result<Reply, Rejection> {
-        let account = invoice.account();
-        let id = &strike.reference;
-        match account.book.line(id) {
-            Some(line) if line.is_payer_asked => self.disown_payment(invoice, strike)?,
-            _ if account.book.is_void(id) && account.question_about(id).is_none() => {}
-            // Clients of earlier releases strike a payment that the bank has taken back.
-            Some(line) if line.is_all_lost() => {}
-            // The ledger would copy the dispute to the share again.
-            Some(line) if line.counts && account.book.is_copied_dispute(line) => {
-                let bound = "no dispute of a share: strike it on the invoice of its payment";
-                return Err(invalid("reference", bound));
-            }
-            Some(line) => {
-                invoice.check_room()?;
-                self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
-                    let entry = id.clone();
-                    ledger.append_fact(invoice, FactKind::Struck { entry });
-                    ledger.audit_void(invoice, line, strike.evidence.clone());
-                    ledger.doubt_money_back(invoice, id);
-                });
-            }
-            None => {
-                let bound = "that of a payment which is recorded for the invoice";
-                return Err(invalid("reference", bound));
-            }
+fn strike_entry(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    strike: &StrikePayment,
+) -> Result<Reply, Rejection> {
+    let account = invoice.account();
+    let id = &strike.reference;
+    match account.book.line(id) {
+        Some(line) if line.is_payer_asked => disown_payment(cx, invoice, strike)?,
+        _ if account.book.is_void(id) && account.question_about(id).is_none() => {}
+        // Clients of earlier releases strike a payment that the bank has taken back.
+        Some(line) if line.is_all_lost() => {}
+        // The ledger would copy the dispute to the share again.
+        Some(line) if line.counts && account.book.is_copied_dispute(line) => {
+            let bound = "no dispute of a share: strike it on the invoice of its payment";
+            return Err(invalid("reference", bound));
         }
-        invoice.status_reply()
+        Some(line) => {
+            invoice.check_room()?;
+            change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
+                let entry = id.clone();
+                append_fact(cx, invoice, FactKind::Struck { entry });
+                audit_void(cx, invoice, line, strike.evidence.clone());
+                doubt_money_back(cx, invoice, id);
+            });
+        }
+        None => {
+            let bound = "that of a payment which is recorded for the invoice";
+            return Err(invalid("reference", bound));
+        }
     }
+    invoice.status_reply()
+}
 
-    /// Gives a typed entry, or an own invoice's payment in question, another amount or date. A
-    /// repeat changes nothing. To bring back an entry that was struck or undone, or an earlier
-    /// amount, the act must be confirmed: it may be a late copy of an earlier request.
-    fn correct(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        correct: &CorrectEntry,
-    ) -> Result<Reply, Rejection> {
-        let account = invoice.account();
-        let id = &correct.entry;
-        let is_guess =
-            self.corrects_guessed_amounts(invoice) && account.question_about(id).is_some();
-        let line = account
-            .book
-            .line(id)
-            .filter(|line| match line.kind() {
-                EntryKind::Payment => is_guess && line.posting.share_of.is_none(),
-                _ => line.is_typed(&account),
-            })
-            .ok_or_else(|| invalid("entry_id", "that of an entry which a person has typed"))?;
-        let amount = correct.amount.or(line.posting.amount);
-        let amount =
-            amount.ok_or_else(|| invalid("amount_minor", "set: the entry has no amount"))?;
-        let date = correct.date.or(line.posting.date);
-        let is_void = line.void.is_some();
-        if !is_void && line.posting.amount == Some(amount) && line.posting.date == date {
-            return invoice.status_reply();
-        }
-        if (is_void || invoice.had_values(id, amount, date)) && !self.context.act.confirmed {
+/// Gives a typed entry, or an own invoice's payment in question, another amount or date. A
+/// repeat changes nothing. To bring back an entry that was struck or undone, or an earlier
+/// amount, the act must be confirmed: it may be a late copy of an earlier request.
+fn correct_entry(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    correct: &CorrectEntry,
+) -> Result<Reply, Rejection> {
+    let account = invoice.account();
+    let id = &correct.entry;
+    let is_guess = corrects_guessed_amounts(cx, invoice) && account.question_about(id).is_some();
+    let line = account
+        .book
+        .line(id)
+        .filter(|line| match line.kind() {
+            EntryKind::Payment => is_guess && line.posting.share_of.is_none(),
+            _ => line.is_typed(&account),
+        })
+        .ok_or_else(|| invalid("entry_id", "that of an entry which a person has typed"))?;
+    let amount = correct.amount.or(line.posting.amount);
+    let amount = amount.ok_or_else(|| invalid("amount_minor", "set: the entry has no amount"))?;
+    let date = correct.date.or(line.posting.date);
+    let is_void = line.void.is_some();
+    if !is_void && line.posting.amount == Some(amount) && line.posting.date == date {
+        return invoice.status_reply();
+    }
+    if (is_void || invoice.had_values(id, amount, date)) && !cx.act.confirmed {
+        return Err(invalid(
+            "confirmed",
+            "true: this entry was struck, undone or corrected",
+        ));
+    }
+    invoice.check_room()?;
+    if is_void {
+        invoice.check_entry_limit(&account)?;
+    }
+    check_new_amount(cx, invoice, &account, line, amount.get())?;
+    change_money(cx, invoice, MoneyChangeCause::Correction, |cx, invoice| {
+        let entry = id.clone();
+        append_fact(
+            cx,
+            invoice,
+            FactKind::Corrected {
+                entry,
+                amount,
+                date,
+            },
+        );
+        audit_correction(cx, invoice, id, amount, correct.reason.clone());
+    });
+    invoice.status_reply()
+}
+
+/// Refuses an amount that the entry could not have had when it was recorded, or that is less
+/// than a transfer's refunds, disputes and shares.
+fn check_new_amount(
+    cx: &mut Context,
+    invoice: &Invoice,
+    account: &Account,
+    line: &Line,
+    amount: u64,
+) -> Result<(), Rejection> {
+    let rise = amount.saturating_sub(if line.counts { line.amount } else { 0 });
+    let payment = line.kind().payment().and_then(|id| account.book.line(id));
+    let left = payment.map(|payment| {
+        payment.amount
+            - if line.is_refund() {
+                payment.refunded
+            } else {
+                payment.lost
+            }
+    });
+    let gone = line.refunded + line.lost + line.moved;
+    if *line.kind() == EntryKind::CreditNote && rise > 0 {
+        cx.act.even_if_paid |= line.counts;
+        check_credit(cx, invoice, account, Some(rise))?;
+        let is_paid = rise > account.balance.due + account.balance.gap;
+        if is_paid && !cx.act.confirmed && !invoice.awaits_debt() {
             return Err(invalid(
                 "confirmed",
-                "true: this entry was struck, undone or corrected",
+                "true: the credit note is then above the amount due",
             ));
         }
-        invoice.check_room()?;
-        if is_void {
-            invoice.check_entry_limit(&account)?;
-        }
-        self.check_new_amount(invoice, &account, line, amount.get())?;
-        self.change_money(invoice, MoneyChangeCause::Correction, |ledger, invoice| {
-            let entry = id.clone();
-            ledger.append_fact(
-                invoice,
-                FactKind::Corrected {
-                    entry,
-                    amount,
-                    date,
-                },
-            );
-            ledger.audit_correction(invoice, id, amount, correct.reason.clone());
-        });
-        invoice.status_reply()
+        Ok(())
+    } else if left.is_some_and(|left| rise > left) {
+        Err(invalid(
+            "amount_minor",
+            "at most what is left of the payment",
+        ))
+    } else if line.counts && amount < gone.min(line.amount) {
+        Err(invalid(
+            "amount_minor",
+            "at least what was refunded or split off",
+        ))
+    } else {
+        Ok(())
     }
+}
 
-    /// Refuses an amount that the entry could not have had when it was recorded, or that is less
-    /// than a transfer's refunds, disputes and shares.
-    fn check_new_amount(
-        &mut self,
-        invoice: &Invoice,
-        account: &Account,
-        line: &Line,
-        amount: u64,
-    ) -> Result<(), Rejection> {
-        let rise = amount.saturating_sub(if line.counts { line.amount } else { 0 });
-        let payment = line.kind().payment().and_then(|id| account.book.line(id));
-        let left = payment.map(|payment| {
-            payment.amount
-                - if line.is_refund() {
-                    payment.refunded
-                } else {
-                    payment.lost
-                }
-        });
-        let gone = line.refunded + line.lost + line.moved;
-        if *line.kind() == EntryKind::CreditNote && rise > 0 {
-            self.context.act.even_if_paid |= line.counts;
-            self.check_credit(invoice, account, Some(rise))?;
-            let is_paid = rise > account.balance.due + account.balance.gap;
-            if is_paid && !self.context.act.confirmed && !invoice.awaits_debt() {
-                return Err(invalid(
-                    "confirmed",
-                    "true: the credit note is then above the amount due",
-                ));
-            }
-            Ok(())
-        } else if left.is_some_and(|left| rise > left) {
-            Err(invalid(
-                "amount_minor",
-                "at most what is left of the payment",
-            ))
-        } else if line.counts && amount < gone.min(line.amount) {
-            Err(invalid(
-                "amount_minor",
-                "at least what was refunded or split off",
-            ))
-        } else {
-            Ok(())
-        }
+pub(crate) fn audit_correction(
+    cx: &mut Context,
+    invoice: &Invoice,
+    id: &Reference,
+    amount: AmountMinor,
+    reason: Option<Evidence>,
+) {
+    let what = AuditEvent::EntryCorrected {
+        id: id.clone(),
+        amount,
+        currency: invoice.currency(),
+        reason,
+    };
+    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+}
+
+/// Takes one of the invoice's undoable actions back. A repeat changes nothing.
+fn undo_action(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    undo: &UndoAction,
+    undoable: &[UndoableAction],
+) -> Result<Reply, Rejection> {
+    let journal = invoice.journal();
+    let fact = journal
+        .get(undo.number as usize)
+        .filter(|fact| fact.recorded_at == undo.recorded_at)
+        .ok_or_else(|| invalid("number", "that of an action on this invoice"))?;
+    let undone = match &fact.kind {
+        FactKind::Entry(posting) => FactKind::Retracted {
+            entry: posting.id.clone(),
+        },
+        _ => FactKind::Undone {
+            position: undo.number,
+        },
+    };
+    if journal.iter().any(|fact| fact.kind == undone) {
+        return invoice.status_reply();
     }
-
-    pub(crate) fn audit_correction(
-        &mut self,
-        invoice: &Invoice,
-        id: &Reference,
-        amount: AmountMinor,
-        reason: Option<Evidence>,
-    ) {
-        let what = AuditEvent::EntryCorrected {
-            id: id.clone(),
-            amount,
-            currency: invoice.currency(),
-            reason,
-        };
-        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    let mut facts = vec![undone];
+    let mut rise = None;
+    match &fact.kind {
+        FactKind::RiseAccepted(accepted) => rise = Some(accepted.clone()),
+        FactKind::VoidRowDecided(_) => {
+            let splits = splits_of_answer(&journal, undo.number as usize);
+            facts.extend(splits.map(|split| FactKind::Undone {
+                position: split as u32,
+            }));
+        }
+        _ => {}
     }
-
-    /// Takes one of the invoice's undoable actions back. A repeat changes nothing.
-    fn undo(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        undo: &UndoAction,
-        undoable: &[UndoableAction],
-    ) -> Result<Reply, Rejection> {
-        let journal = invoice.journal();
-        let fact = journal
-            .get(undo.number as usize)
-            .filter(|fact| fact.recorded_at == undo.recorded_at)
-            .ok_or_else(|| invalid("number", "that of an action on this invoice"))?;
-        let undone = match &fact.kind {
-            FactKind::Entry(posting) => FactKind::Retracted {
-                entry: posting.id.clone(),
-            },
-            _ => FactKind::Undone {
-                position: undo.number,
-            },
-        };
-        if journal.iter().any(|fact| fact.kind == undone) {
-            return invoice.status_reply();
+    let action = undoable
+        .iter()
+        .find(|action| action.number == undo.number)
+        .ok_or_else(|| invalid("number", "that of an operator's action which still stands"))?;
+    match action.warning.filter(|_| !cx.act.confirmed) {
+        Some(UndoWarning::MoneyMovedSince) => {
+            return Err(invalid(
+                "confirmed",
+                "true: money was charged or refunded since",
+            ));
         }
-        let mut facts = vec![undone];
-        let mut rise = None;
-        match &fact.kind {
-            FactKind::RiseAccepted(accepted) => rise = Some(accepted.clone()),
-            FactKind::VoidRowDecided(_) => {
-                let splits = splits_of_answer(&journal, undo.number as usize);
-                facts.extend(splits.map(|split| FactKind::Undone {
-                    position: split as u32,
-                }));
-            }
-            _ => {}
+        Some(UndoWarning::NotByOperator) => {
+            let bound = "true: a worker or an earlier version has made this strike";
+            return Err(invalid("confirmed", bound));
         }
-        let action = undoable
-            .iter()
-            .find(|action| action.number == undo.number)
-            .ok_or_else(|| invalid("number", "that of an operator's action which still stands"))?;
-        match action.warning.filter(|_| !self.context.act.confirmed) {
-            Some(UndoWarning::MoneyMovedSince) => {
-                return Err(invalid(
-                    "confirmed",
-                    "true: money was charged or refunded since",
-                ));
-            }
-            Some(UndoWarning::NotByOperator) => {
-                let bound = "true: a worker or an earlier version has made this strike";
-                return Err(invalid("confirmed", bound));
-            }
-            None => invoice.check_room()?,
-        }
-        let what = AuditEvent::Undone {
-            action: action.kind,
-            entry: action.entry.clone(),
-            reason: undo.reason.clone(),
-        };
-        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
-        self.context.evidence = undo
-            .reason
-            .clone()
-            .or(Evidence::new("an operator has undone it").ok());
-        if action.kind == ActionKind::Cancellation {
-            invoice.change().extension.stop_reason = None;
-        }
-        if let Some(rise) = rise {
-            // The ledger asks again, about the newest amount that it has heard of.
-            invoice.change().extension.rise.get_or_insert(rise);
-        }
-        self.append_facts(invoice, MoneyChangeCause::Correction, facts)
+        None => invoice.check_room()?,
     }
+    let what = AuditEvent::Undone {
+        action: action.kind,
+        entry: action.entry.clone(),
+        reason: undo.reason.clone(),
+    };
+    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    cx.evidence = undo
+        .reason
+        .clone()
+        .or(Evidence::new("an operator has undone it").ok());
+    if action.kind == ActionKind::Cancellation {
+        invoice.change().extension.stop_reason = None;
+    }
+    if let Some(rise) = rise {
+        // The ledger asks again, about the newest amount that it has heard of.
+        invoice.change().extension.rise.get_or_insert(rise);
+    }
+    append_facts(cx, invoice, MoneyChangeCause::Correction, facts)
+}
 
+impl Ledger {
     /// Returns the actions that an operator can undo, the oldest first. An action that a later fact
     /// has replaced is not among them, and neither is anything that the provider has reported.
     pub(super) fn undoable(&self, invoice: &Invoice, account: &Account) -> Vec<UndoableAction> {

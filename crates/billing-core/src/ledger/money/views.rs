@@ -14,8 +14,11 @@ use crate::ids::AmountMinor;
 use crate::journal::{Fact, FactKind};
 use crate::journal_view::{JournalView, Movement};
 use crate::ledger::Ledger;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::state::Invoice;
 use crate::ledger::rows::accepted_amount::highest_accepted;
+use crate::ledger::rows::missing_total::needs_total;
+use crate::ledger::rows::readings::books_view;
 
 impl Invoice {
     pub(crate) fn has_journal(&self) -> bool {
@@ -136,36 +139,36 @@ impl Invoice {
     }
 }
 
-impl Ledger {
-    /// Returns the highest amount that the invoice's row or its journal has shown. The amount owed
-    /// counts only while it is no guess, and a total that was undone does not count.
-    pub(crate) fn highest_total(&self, invoice: &Invoice, account: &Account) -> u64 {
-        let journal = invoice.journal();
-        let in_journal = standing_facts(&journal, |_| true)
-            .into_iter()
-            .filter_map(|(_, fact)| match &fact.kind {
-                FactKind::Debt { amount } => Some(amount.get()),
-                FactKind::RowReported(row) | FactKind::RowAssumed(row) => {
-                    row.open.map(AmountMinor::get)
-                }
-                FactKind::RiseAccepted(rise) => Some(rise.open.get()),
-                FactKind::Total(total) => Some(total.total),
-                _ => None,
-            });
-        let in_row = invoice.books().map(|books| {
-            let reading = &books.reading;
-            reading.sums.map_or(reading.open, |sums| sums.total)
+/// Returns the highest amount that the invoice's row or its journal has shown. The amount owed
+/// counts only while it is no guess, and a total that was undone does not count.
+pub(crate) fn highest_total(cx: &Context, invoice: &Invoice, account: &Account) -> u64 {
+    let journal = invoice.journal();
+    let in_journal = standing_facts(&journal, |_| true)
+        .into_iter()
+        .filter_map(|(_, fact)| match &fact.kind {
+            FactKind::Debt { amount } => Some(amount.get()),
+            FactKind::RowReported(row) | FactKind::RowAssumed(row) => {
+                row.open.map(AmountMinor::get)
+            }
+            FactKind::RiseAccepted(rise) => Some(rise.open.get()),
+            FactKind::Total(total) => Some(total.total),
+            _ => None,
         });
-        let raised = invoice.extension.rise.as_ref().map(|rise| rise.open.get());
-        let owed = (!self.needs_total(invoice, account)).then_some(account.balance.owed);
-        let amounts = in_journal.chain(in_row).chain(raised).chain(owed);
-        amounts.max().unwrap_or(0)
-    }
+    let in_row = invoice.books().map(|books| {
+        let reading = &books.reading;
+        reading.sums.map_or(reading.open, |sums| sums.total)
+    });
+    let raised = invoice.extension.rise.as_ref().map(|rise| rise.open.get());
+    let owed = (!needs_total(cx, invoice, account)).then_some(account.balance.owed);
+    let amounts = in_journal.chain(in_row).chain(raised).chain(owed);
+    amounts.max().unwrap_or(0)
+}
 
+impl Ledger {
     /// Returns what clients see of the invoice's journal.
     pub(crate) fn journal_view(&self, invoice: &Invoice, account: &Account) -> JournalView {
         let grace_until = invoice.extension.grace_until;
-        let books = self.books_view(invoice, account);
+        let books = books_view(&self.cx, invoice, account);
         let lacks_total = books.as_ref().is_some_and(|books| books.total.is_none());
         let mut view = JournalView::new(invoice.version());
         view.undoable = self.undoable(invoice, account);
@@ -176,7 +179,7 @@ impl Ledger {
             .iter()
             .map(|open| dispute_stage(&invoice.journal(), &open.id))
             .collect();
-        view.grace_ms = grace_until.map_or(0, |until| self.scalars.now.ms_until(until));
+        view.grace_ms = grace_until.map_or(0, |until| self.cx.scalars.now.ms_until(until));
         // A settled record of an earlier release keeps its sums until its money changes.
         view.rule_change = account.rule_change.filter(|_| invoice.has_journal());
         view.rise = if invoice.has_read_sums() {

@@ -5,8 +5,10 @@ use billing_leases::{Attempt, Proof};
 use crate::audit::AuditEvent;
 use crate::command::{BeginCharge, OpenCustomerAttempt, ProviderAccount};
 use crate::ids::{AmountMinor, ClusterTime, FencingToken};
-use crate::ledger::Ledger;
-use crate::ledger::attempt::attempts::CLOSING_OBJECT_MS;
+use crate::ledger::attempt::attempts::{CLOSING_OBJECT_MS, add_open_attempt, check_may_charge};
+use crate::ledger::lease::holders::held_by_other;
+use crate::ledger::money::awaited::check_no_running_payment;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::{CUSTOMER_ATTEMPT_MS, CUSTOMER_ATTEMPTS_A_DAY_MAX, DAY_MS};
@@ -14,94 +16,92 @@ use crate::order::BeforeCustomer;
 use crate::rejection::{Rejection, invalid};
 use crate::reply::{AttemptState, Reply};
 
-impl Ledger {
-    /// Opens an attempt for the amount due in which the customer confirms the payment, or gives the
-    /// open one more time. Needs no lease. The invoice is WAITING meanwhile.
-    ///
-    /// Refuses an invoice that is not open for a payment, is leased, or has another unresolved
-    /// attempt or a waiting charge request. Also refuses an account that may not charge it, and a
-    /// new attempt after [`CUSTOMER_ATTEMPTS_A_DAY_MAX`] cancelled ones in a day.
-    pub(crate) fn open_customer_attempt(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        open: &OpenCustomerAttempt,
-    ) -> Result<Reply, Rejection> {
-        let now = self.scalars.now;
-        let id = &open.invoice;
-        let account = ProviderAccount::from(&*open.terms);
-        if !open.terms.are_for_customer() {
-            return Err(invalid("terms.fingerprint", "`customer`"));
-        }
-        let due = AmountMinor::new(invoice.balance().due).ok();
-        let is_open = matches!(invoice.phase, Phase::Ready | Phase::Failed);
-        let Some(due) = due.filter(|_| is_open && !invoice.has_closed_row()) else {
-            return Err(Rejection::WrongStatus {
-                invoice: id.clone(),
-                status: invoice.status(),
-                wanted: "open for a payment".into(),
-            });
-        };
-        invoice.check_no_own_charges()?;
-        self.check_may_charge(id, &account)?;
-        self.check_no_running_payment(invoice)?;
-        invoice.check_order_account(&account)?;
-        invoice.check_object_account(&open.terms)?;
-        if invoice.is_leased() {
-            return Err(self.held_by_other(invoice));
-        }
-        let until = now.plus(CUSTOMER_ATTEMPT_MS);
-        if let Some(attempt) = invoice.unresolved_attempt() {
-            let is_same = attempt.terms.as_deref().map(ProviderAccount::from) == Some(account);
-            if !(attempt.is_by_customer() && attempt.state == AttemptState::Open && is_same) {
-                let invoice = id.clone();
-                let number = attempt.number;
-                return Err(Rejection::AttemptOpen { invoice, number });
-            }
-            // The caller looks at the object next. A debit may have failed.
-            *invoice.attempt_extension().debit_running = None;
-            let changed = invoice.change();
-            changed.waiting_until = changed.waiting_until.max(Some(until));
-            changed.next_try = now;
-            return invoice.status_reply();
-        }
-        if let Some(until) = invoice.extension.grace_until.filter(|until| *until > now) {
-            let invoice = id.clone();
-            let due_in_ms = now.ms_until(until);
-            return Err(Rejection::NotDue { invoice, due_in_ms });
-        }
-        if invoice.object_to_close().is_some() || invoice.is_requested() {
-            let invoice = id.clone();
-            let due_in_ms = CLOSING_OBJECT_MS;
-            return Err(Rejection::NotDue { invoice, due_in_ms });
-        }
-        let today = invoice
-            .slot
-            .attempts()
-            .iter()
-            .filter(|attempt| is_recent_cancelled_customer_attempt(attempt, now));
-        if today.count() >= CUSTOMER_ATTEMPTS_A_DAY_MAX {
-            let invoice = id.clone();
-            return Err(Rejection::AttemptsUsedUp { invoice });
-        }
-        let begin = BeginCharge {
-            invoice: id.clone(),
-            token: FencingToken::NONE,
-            terms: open.terms.clone(),
-        };
-        let number = self.add_open_attempt(invoice, &begin, due)?;
-        *invoice.attempt_extension().by_customer = Some(());
-        let changed = invoice.change();
-        changed.extension.before_customer = Some(BeforeCustomer {
-            was_failed: changed.phase == Phase::Failed,
-            next_try: changed.next_try,
-        });
-        changed.phase = Phase::Ready;
-        changed.next_try = now;
-        changed.waiting_until = Some(until);
-        let what = AuditEvent::CustomerAttemptOpened;
-        self.append_audit(what, Some(id), FencingToken::NONE, Some(number));
-        invoice.status_reply()
+/// Opens an attempt for the amount due in which the customer confirms the payment, or gives the
+/// open one more time. Needs no lease. The invoice is WAITING meanwhile.
+///
+/// Refuses an invoice that is not open for a payment, is leased, or has another unresolved
+/// attempt or a waiting charge request. Also refuses an account that may not charge it, and a
+/// new attempt after [`CUSTOMER_ATTEMPTS_A_DAY_MAX`] cancelled ones in a day.
+pub(crate) fn open_customer_attempt(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    open: &OpenCustomerAttempt,
+) -> Result<Reply, Rejection> {
+    let now = cx.scalars.now;
+    let id = &open.invoice;
+    let account = ProviderAccount::from(&*open.terms);
+    if !open.terms.are_for_customer() {
+        return Err(invalid("terms.fingerprint", "`customer`"));
     }
+    let due = AmountMinor::new(invoice.balance().due).ok();
+    let is_open = matches!(invoice.phase, Phase::Ready | Phase::Failed);
+    let Some(due) = due.filter(|_| is_open && !invoice.has_closed_row()) else {
+        return Err(Rejection::WrongStatus {
+            invoice: id.clone(),
+            status: invoice.status(),
+            wanted: "open for a payment".into(),
+        });
+    };
+    invoice.check_no_own_charges()?;
+    check_may_charge(cx, id, &account)?;
+    check_no_running_payment(cx, invoice)?;
+    invoice.check_order_account(&account)?;
+    invoice.check_object_account(&open.terms)?;
+    if invoice.is_leased() {
+        return Err(held_by_other(cx, invoice));
+    }
+    let until = now.plus(CUSTOMER_ATTEMPT_MS);
+    if let Some(attempt) = invoice.unresolved_attempt() {
+        let is_same = attempt.terms.as_deref().map(ProviderAccount::from) == Some(account);
+        if !(attempt.is_by_customer() && attempt.state == AttemptState::Open && is_same) {
+            let invoice = id.clone();
+            let number = attempt.number;
+            return Err(Rejection::AttemptOpen { invoice, number });
+        }
+        // The caller looks at the object next. A debit may have failed.
+        *invoice.attempt_extension().debit_running = None;
+        let changed = invoice.change();
+        changed.waiting_until = changed.waiting_until.max(Some(until));
+        changed.next_try = now;
+        return invoice.status_reply();
+    }
+    if let Some(until) = invoice.extension.grace_until.filter(|until| *until > now) {
+        let invoice = id.clone();
+        let due_in_ms = now.ms_until(until);
+        return Err(Rejection::NotDue { invoice, due_in_ms });
+    }
+    if invoice.object_to_close().is_some() || invoice.is_requested() {
+        let invoice = id.clone();
+        let due_in_ms = CLOSING_OBJECT_MS;
+        return Err(Rejection::NotDue { invoice, due_in_ms });
+    }
+    let today = invoice
+        .slot
+        .attempts()
+        .iter()
+        .filter(|attempt| is_recent_cancelled_customer_attempt(attempt, now));
+    if today.count() >= CUSTOMER_ATTEMPTS_A_DAY_MAX {
+        let invoice = id.clone();
+        return Err(Rejection::AttemptsUsedUp { invoice });
+    }
+    let begin = BeginCharge {
+        invoice: id.clone(),
+        token: FencingToken::NONE,
+        terms: open.terms.clone(),
+    };
+    let number = add_open_attempt(cx, invoice, &begin, due)?;
+    *invoice.attempt_extension().by_customer = Some(());
+    let changed = invoice.change();
+    changed.extension.before_customer = Some(BeforeCustomer {
+        was_failed: changed.phase == Phase::Failed,
+        next_try: changed.next_try,
+    });
+    changed.phase = Phase::Ready;
+    changed.next_try = now;
+    changed.waiting_until = Some(until);
+    let what = AuditEvent::CustomerAttemptOpened;
+    cx.append_audit(what, Some(id), FencingToken::NONE, Some(number));
+    invoice.status_reply()
 }
 
 impl Invoice {

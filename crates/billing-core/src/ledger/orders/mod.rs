@@ -9,6 +9,6 @@
 //! - `declines.rs` has the retry schedule.
 //! - `customer_attempts.rs` lets the customer pay in the browser.
 
-mod customer_attempts;
-mod declines;
-mod requests;
+pub(super) mod customer_attempts;
+pub(super) mod declines;
+pub(super) mod requests;

@@ -3,6 +3,10 @@
 
 use std::borrow::Cow;
 
+use super::finish::await_next_call;
+use super::next_call::with_next_call;
+use super::state::own_state;
+use super::versions::follow_version;
 use crate::command::{
     CancelDebt, CancelInvoice, ChangeOwnInvoice, OwnChange, OwnEntry, RecordEntry, RetryInvoice,
 };
@@ -11,7 +15,11 @@ use crate::digest::{Tag, digest};
 use crate::entry::EntryKind;
 use crate::ids::{Evidence, InvoiceId, Reference};
 use crate::ledger::Ledger;
-use crate::ledger::collection::causes::Note;
+use crate::ledger::attempt::corrections::retry_invoice;
+use crate::ledger::collection::case::needs_person;
+use crate::ledger::collection::causes::{Note, store_note};
+use crate::ledger::money::awaited::{cancel_debt, record_early};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::packed::unpack;
 use crate::ledger::record::state::{Invoice, Phase};
@@ -27,122 +35,128 @@ impl Ledger {
         &mut self,
         command: &ChangeOwnInvoice,
     ) -> Result<Reply, Rejection> {
-        self.with_invoice_or_new(&command.invoice, |ledger, invoice| {
-            ledger.apply_change(invoice, &command.change)
+        self.with_invoice_or_new(&command.invoice, |cx, invoice| {
+            apply_change(cx, invoice, &command.change)
         })?;
         // The sum to refund also depends on the customer's other invoices.
         let mut invoice = self.take_or_blank(&command.invoice);
-        self.follow_change(&mut invoice);
-        let view = self.own_invoice_of(&invoice, self.sum_to_refund(&invoice));
+        follow_change(&mut self.cx, &mut invoice);
+        let view = own_invoice_of(&self.cx, &invoice, self.sum_to_refund(&invoice));
         self.give_back(invoice);
         Ok(Reply::OwnInvoice(Box::new(view)))
     }
+}
 
-    /// Applies the change. All but a retry may come before the first Begin. Refuses an invoice that
-    /// workers may charge.
-    fn apply_change(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        change: &OwnChange,
-    ) -> Result<(), Rejection> {
-        invoice.check_is_own()?;
-        match change {
-            OwnChange::Cancel { reason } => self.cancel_own(invoice, reason.clone()),
-            OwnChange::Retry { id } => self.retry_own(invoice, id),
-            OwnChange::Transfer(entry) => self.record_own(invoice, entry, EntryKind::Transfer),
-            OwnChange::CreditNote(entry) => self.record_own(invoice, entry, EntryKind::CreditNote),
-        }
+/// Applies the change. All but a retry may come before the first Begin. Refuses an invoice that
+/// workers may charge.
+fn apply_change(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    change: &OwnChange,
+) -> Result<(), Rejection> {
+    invoice.check_is_own()?;
+    match change {
+        OwnChange::Cancel { reason } => cancel_own(cx, invoice, reason.clone()),
+        OwnChange::Retry { id } => retry_own(cx, invoice, id),
+        OwnChange::Transfer(entry) => record_own(cx, invoice, entry, EntryKind::Transfer),
+        OwnChange::CreditNote(entry) => record_own(cx, invoice, entry, EntryKind::CreditNote),
     }
+}
 
-    /// Makes a changed invoice an own one, and lets a waiting version count.
-    fn follow_change(&mut self, invoice: &mut InvoiceHandle) {
-        if !invoice.has_own_charges() {
-            invoice.give_to_application();
-            self.await_next_call(invoice);
-        }
-        self.follow_version(invoice);
+/// Makes a changed invoice an own one, and lets a waiting version count.
+fn follow_change(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    if !invoice.has_own_charges() {
+        invoice.give_to_application();
+        await_next_call(cx, invoice);
     }
+    follow_version(cx, invoice);
+}
 
-    /// Cancels the unpaid rest. During a charge, the cancellation counts when the attempt ends. After a
-    /// person has reopened the invoice, it gives up nothing, so that the open sum is listed.
-    fn cancel_own(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        reason: Option<Evidence>,
-    ) -> Result<(), Rejection> {
-        if invoice.is_cancelled() {
-            return Ok(());
-        }
-        // A withdrawal needs an open invoice, and then asks for the missing outcome again.
-        if invoice.phase == Phase::Review(ReviewReason::Unanswered)
-            && invoice.unresolved_attempt().is_some()
-            && invoice.balance().due > 0
-        {
-            invoice.change().set_phase(Phase::Ready);
-        }
-        self.context.act.may_be_repeat = invoice.was_reopened();
-        let mut debt = CancelDebt::from(&CancelInvoice {
+/// Cancels the unpaid rest. During a charge, the cancellation counts when the attempt ends. After a
+/// person has reopened the invoice, it gives up nothing, so that the open sum is listed.
+fn cancel_own(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    reason: Option<Evidence>,
+) -> Result<(), Rejection> {
+    if invoice.is_cancelled() {
+        return Ok(());
+    }
+    // A withdrawal needs an open invoice, and then asks for the missing outcome again.
+    if invoice.phase == Phase::Review(ReviewReason::Unanswered)
+        && invoice.unresolved_attempt().is_some()
+        && invoice.balance().due > 0
+    {
+        invoice.change().set_phase(Phase::Ready);
+    }
+    cx.act.may_be_repeat = invoice.was_reopened();
+    let mut debt = CancelDebt::from(&CancelInvoice {
+        invoice: invoice.id.clone(),
+        reason,
+    });
+    debt.even_if_unknown = rule!(EarlyCancellationHolds);
+    cancel_debt(cx, invoice, &debt).map(drop)
+}
+
+/// Starts a new round of attempts, or ends the wait after a decline. Each id counts once, also if
+/// there is nothing to retry: its late repeat could otherwise charge returned money.
+fn retry_own(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    id: &Reference,
+) -> Result<(), Rejection> {
+    invoice.check_is_invoice()?;
+    let digest = digest(Tag::RetryId, id, &mut cx.scratch) as u64;
+    let known = invoice.extension.retry_ids.as_deref().unwrap_or_default();
+    if known.contains(&digest) && rule!(RetryCountsOnce) {
+        return Ok(());
+    }
+    if known.len() >= OWN_RETRIES_MAX {
+        let bound = format!(
+            "that of an invoice with fewer than {OWN_RETRIES_MAX} retries by its application"
+        );
+        return Err(invalid("invoice_id", bound));
+    }
+    // The ledger may lack payments or a won dispute, or an operator may be correcting a mistake.
+    let is_for_operator = invoice.asks_about_look_up()
+        || invoice.check_news_recorded().is_err()
+        || invoice.extension.grace_until > Some(cx.scalars.now);
+    if invoice.is_open() && !invoice.may_be_charged() && !is_for_operator {
+        let retry = RetryInvoice {
             invoice: invoice.id.clone(),
-            reason,
-        });
-        debt.even_if_unknown = rule!(EarlyCancellationHolds);
-        self.cancel_debt(invoice, &debt).map(drop)
-    }
-
-    /// Starts a new round of attempts, or ends the wait after a decline. Each id counts once, also if
-    /// there is nothing to retry: its late repeat could otherwise charge returned money.
-    fn retry_own(&mut self, invoice: &mut InvoiceHandle, id: &Reference) -> Result<(), Rejection> {
-        invoice.check_is_invoice()?;
-        let digest = digest(Tag::RetryId, id, &mut self.context.scratch) as u64;
-        let known = invoice.extension.retry_ids.as_deref().unwrap_or_default();
-        if known.contains(&digest) && rule!(RetryCountsOnce) {
-            return Ok(());
-        }
-        if known.len() >= OWN_RETRIES_MAX {
-            let bound = format!(
-                "that of an invoice with fewer than {OWN_RETRIES_MAX} retries by its application"
-            );
-            return Err(invalid("invoice_id", bound));
-        }
-        // The ledger may lack payments or a won dispute, or an operator may be correcting a mistake.
-        let is_for_operator = invoice.asks_about_look_up()
-            || invoice.check_news_recorded().is_err()
-            || invoice.extension.grace_until > Some(self.scalars.now);
-        if invoice.is_open() && !invoice.may_be_charged() && !is_for_operator {
-            let retry = RetryInvoice {
-                invoice: invoice.id.clone(),
-                reason: Evidence::new(&format!("its application has asked, for {id}")).ok(),
-                only_waiting: false,
-            };
-            let had_failed = invoice.phase == Phase::Failed;
-            self.retry(invoice, &retry)?;
-            if had_failed && invoice.phase != Phase::Failed && invoice.is_open_debt() {
-                self.store_note(invoice, Note::Retry);
-            }
-        }
-        let known = invoice.change().extension.retry_ids.get_or_insert_default();
-        known.reserve_exact(1);
-        known.push(digest);
-        Ok(())
-    }
-
-    fn record_own(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        entry: &OwnEntry,
-        kind: EntryKind,
-    ) -> Result<(), Rejection> {
-        let mut record = RecordEntry::new(&invoice.id, &entry.id, kind);
-        record.amount = Some(entry.amount);
-        record.currency = Some(entry.currency);
-        record.at = entry.at;
-        let awaited = Awaited {
-            owner: Some(Owner::Api),
-            ..Awaited::default()
+            reason: Evidence::new(&format!("its application has asked, for {id}")).ok(),
+            only_waiting: false,
         };
-        self.record_early(invoice, &record, &awaited).map(drop)
+        let had_failed = invoice.phase == Phase::Failed;
+        retry_invoice(cx, invoice, &retry)?;
+        if had_failed && invoice.phase != Phase::Failed && invoice.is_open_debt() {
+            store_note(cx, invoice, Note::Retry);
+        }
     }
+    let known = invoice.change().extension.retry_ids.get_or_insert_default();
+    known.reserve_exact(1);
+    known.push(digest);
+    Ok(())
+}
 
+fn record_own(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    entry: &OwnEntry,
+    kind: EntryKind,
+) -> Result<(), Rejection> {
+    let mut record = RecordEntry::new(&invoice.id, &entry.id, kind);
+    record.amount = Some(entry.amount);
+    record.currency = Some(entry.currency);
+    record.at = entry.at;
+    let awaited = Awaited {
+        owner: Some(Owner::Api),
+        ..Awaited::default()
+    };
+    record_early(cx, invoice, &record, &awaited).map(drop)
+}
+
+impl Ledger {
     /// Refuses an invoice in memory that workers charge, or may charge.
     pub fn check_not_of_workers(&self, id: &InvoiceId) -> Result<(), Rejection> {
         let known = self.invoices.peek(id);
@@ -165,23 +179,27 @@ impl Ledger {
             return Err(Rejection::NotFound { invoice });
         };
         invoice.check_is_own()?;
-        Ok(self.own_invoice_of(&invoice, self.sum_to_refund(&invoice)))
+        Ok(own_invoice_of(
+            &self.cx,
+            &invoice,
+            self.sum_to_refund(&invoice),
+        ))
     }
+}
 
-    fn own_invoice_of(&self, invoice: &Invoice, to_refund: u64) -> OwnInvoiceView {
-        let balance = invoice.balance();
-        let state = self.with_next_call(invoice, self.own_state(invoice, true), to_refund);
-        let mut view = OwnInvoiceView::new(invoice.id.clone(), state);
-        view.debt = invoice.debt();
-        view.version = invoice.highest_version();
-        view.credited = balance.credited;
-        view.paid = balance.paid;
-        view.refunded = balance.refunded;
-        view.returned = balance.disputed;
-        view.due = balance.due;
-        view.needs_person = self.needs_person(invoice);
-        view
-    }
+fn own_invoice_of(cx: &Context, invoice: &Invoice, to_refund: u64) -> OwnInvoiceView {
+    let balance = invoice.balance();
+    let state = with_next_call(cx, invoice, own_state(cx, invoice, true), to_refund);
+    let mut view = OwnInvoiceView::new(invoice.id.clone(), state);
+    view.debt = invoice.debt();
+    view.version = invoice.highest_version();
+    view.credited = balance.credited;
+    view.paid = balance.paid;
+    view.refunded = balance.refunded;
+    view.returned = balance.disputed;
+    view.due = balance.due;
+    view.needs_person = needs_person(cx, invoice);
+    view
 }
 
 impl Invoice {

@@ -7,9 +7,10 @@ use super::tracked::Report;
 use crate::command::{Resolution, ResolveCharge};
 use crate::ids::Reference;
 use crate::journal::{EntryDate, FactKind};
-use crate::ledger::Ledger;
+use crate::ledger::attempt::settle::resolve_charge;
 use crate::ledger::legacy::Addition;
-use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::money::status::{MoneyChangeCause, append_fact, change_money};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::rejection::Rejection;
@@ -19,63 +20,61 @@ use crate::time_range::TimeRange;
 /// In every time zone, a day begins with a quarter of an hour in UTC.
 const QUARTER_HOUR_MS: u64 = 900_000;
 
-impl Ledger {
-    /// Resolves a charge with the date that a person has found for its payment.
-    pub(crate) fn resolve_on(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        resolve: &ResolveCharge,
-        date: EntryDate,
-    ) -> Result<Reply, Rejection> {
-        self.context.act.at = Some(date.at);
-        self.context.act.day = date.day;
-        self.resolve(invoice, resolve)?;
-        if let Resolution::Charged(charged) = &resolve.verdict {
-            let entry = invoice.entry_of(&charged.reference);
-            self.replace_date(invoice, &entry, date, TimeRange::at(date.at));
-        }
-        invoice.status_reply()
+/// Resolves a charge with the date that a person has found for its payment.
+pub(crate) fn resolve_on(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    resolve: &ResolveCharge,
+    date: EntryDate,
+) -> Result<Reply, Rejection> {
+    cx.act.at = Some(date.at);
+    cx.act.day = date.day;
+    resolve_charge(cx, invoice, resolve)?;
+    if let Resolution::Charged(charged) = &resolve.verdict {
+        let entry = invoice.entry_of(&charged.reference);
+        replace_date(cx, invoice, &entry, date, TimeRange::at(date.at));
     }
+    invoice.status_reply()
+}
 
-    /// Gives the entry the date of this news, if that has one and the entry's own is assumed.
-    pub(super) fn replace_assumed_date(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        entry: &Reference,
-        report: &Report<'_>,
-    ) {
-        if let Some(at) = report.at.filter(|_| self.has(Addition::LaterNews)) {
-            let day = self.context.act.day;
-            let date = EntryDate { at, day };
-            self.replace_date(invoice, entry, date, report.time_range());
-        }
+/// Gives the entry the date of this news, if that has one and the entry's own is assumed.
+pub(super) fn replace_assumed_date(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    entry: &Reference,
+    report: &Report<'_>,
+) {
+    if let Some(at) = report.at.filter(|_| cx.has(Addition::LaterNews)) {
+        let day = cx.act.day;
+        let date = EntryDate { at, day };
+        replace_date(cx, invoice, entry, date, report.time_range());
     }
+}
 
-    /// Keeps an assumed date that is on the same day in every time zone. Most payments get a webhook
-    /// a second after their report, and need no further fact for it. A refund always gets its date,
-    /// because that decides which money it has returned.
-    fn replace_date(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        entry: &Reference,
-        date: EntryDate,
-        range: TimeRange,
-    ) {
-        let account = invoice.account();
-        let Some(line) = account.book.line(entry) else {
-            return;
-        };
-        let quarters = range.first.0 / QUARTER_HOUR_MS..=range.last.0 / QUARTER_HOUR_MS;
-        let is_near = !line.is_refund()
-            && line
-                .at()
-                .is_some_and(|at| quarters.contains(&(at.0 / QUARTER_HOUR_MS)));
-        if !is_near && invoice.has_assumed_date(&account, line) && invoice.check_room().is_ok() {
-            self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
-                let entry = entry.clone();
-                ledger.append_fact(invoice, FactKind::Dated { entry, date });
-            });
-        }
+/// Keeps an assumed date that is on the same day in every time zone. Most payments get a webhook
+/// a second after their report, and need no further fact for it. A refund always gets its date,
+/// because that decides which money it has returned.
+fn replace_date(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    entry: &Reference,
+    date: EntryDate,
+    range: TimeRange,
+) {
+    let account = invoice.account();
+    let Some(line) = account.book.line(entry) else {
+        return;
+    };
+    let quarters = range.first.0 / QUARTER_HOUR_MS..=range.last.0 / QUARTER_HOUR_MS;
+    let is_near = !line.is_refund()
+        && line
+            .at()
+            .is_some_and(|at| quarters.contains(&(at.0 / QUARTER_HOUR_MS)));
+    if !is_near && invoice.has_assumed_date(&account, line) && invoice.check_room().is_ok() {
+        change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
+            let entry = entry.clone();
+            append_fact(cx, invoice, FactKind::Dated { entry, date });
+        });
     }
 }
 

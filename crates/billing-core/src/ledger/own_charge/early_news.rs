@@ -6,10 +6,11 @@
 
 use std::collections::BTreeMap;
 
+use super::news::record_news;
 use crate::command::{PaymentStatus, ReportPayment};
 use crate::debt::{Awaited, Owner};
 use crate::ids::AttemptNumber;
-use crate::ledger::Ledger;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::EARLY_NEWS_MAX;
@@ -18,58 +19,56 @@ use crate::rejection::{Bound, Rejection};
 use crate::rule;
 use crate::time_range::TimeRange;
 
-impl Ledger {
-    /// Keeps the news, unless it is kept already. `lost_attempt` is set if it has the reference of
-    /// this invoice's attempt, which a restore must have lost. The invoice then needs a person.
-    pub(super) fn keep_early_news(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        news: &ReportPayment,
-        day: Option<TimeRange>,
-        lost_attempt: Option<AttemptNumber>,
-    ) -> Result<(), Rejection> {
-        let mut news = news.clone();
-        // `expected_in_ms` is relative to the report. Without it, repeats compare equal, and the first
-        // Begin uses no stale value.
-        if let PaymentStatus::Pending { expected_in_ms } = &mut news.status {
-            *expected_in_ms = None;
-        }
-        let early = EarlyNews { news, day };
-        let kept = invoice.extension.early_news.as_deref().unwrap_or_default();
-        if kept.contains(&early) {
-            return Ok(());
-        }
-        Bound::ChargesPerInvoice.check(kept.len(), EARLY_NEWS_MAX)?;
-        let words = format!(
-            "news about payment {} waits for the invoice",
-            early.news.payment
-        );
-        self.audit_decision(&invoice.id, &words);
-        invoice.give_to_application();
-        let changed = invoice.change();
-        let kept = changed.extension.early_news.get_or_insert_default();
-        kept.reserve_exact(1);
-        kept.push(early);
-        if let Some(number) = lost_attempt {
-            changed.slot.use_up_number(number);
-            changed.await_debt(&Awaited {
-                owner: Some(Owner::Api),
-                ..Awaited::default()
-            });
-        }
-        Ok(())
+/// Keeps the news, unless it is kept already. `lost_attempt` is set if it has the reference of
+/// this invoice's attempt, which a restore must have lost. The invoice then needs a person.
+pub(super) fn keep_early_news(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    news: &ReportPayment,
+    day: Option<TimeRange>,
+    lost_attempt: Option<AttemptNumber>,
+) -> Result<(), Rejection> {
+    let mut news = news.clone();
+    // `expected_in_ms` is relative to the report. Without it, repeats compare equal, and the first
+    // Begin uses no stale value.
+    if let PaymentStatus::Pending { expected_in_ms } = &mut news.status {
+        *expected_in_ms = None;
     }
+    let early = EarlyNews { news, day };
+    let kept = invoice.extension.early_news.as_deref().unwrap_or_default();
+    if kept.contains(&early) {
+        return Ok(());
+    }
+    Bound::ChargesPerInvoice.check(kept.len(), EARLY_NEWS_MAX)?;
+    let words = format!(
+        "news about payment {} waits for the invoice",
+        early.news.payment
+    );
+    cx.audit_decision(&invoice.id, &words);
+    invoice.give_to_application();
+    let changed = invoice.change();
+    let kept = changed.extension.early_news.get_or_insert_default();
+    kept.reserve_exact(1);
+    kept.push(early);
+    if let Some(number) = lost_attempt {
+        changed.slot.use_up_number(number);
+        changed.await_debt(&Awaited {
+            owner: Some(Owner::Api),
+            ..Awaited::default()
+        });
+    }
+    Ok(())
+}
 
-    /// Records the kept news in its order of arrival, once the debt is stated.
-    pub(crate) fn record_early_news(&mut self, invoice: &mut InvoiceHandle) {
-        if invoice.extension.early_news.is_none() || invoice.submission.is_none() {
-            return;
-        }
-        let kept = invoice.change().extension.early_news.take();
-        for early in kept.iter().flatten().filter(|_| rule!(EarlyNewsCounts)) {
-            // The limit on early news is below those of an invoice, so none of it is refused.
-            let _ = self.record_news(invoice, &early.news, early.day);
-        }
+/// Records the kept news in its order of arrival, once the debt is stated.
+pub(crate) fn record_early_news(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    if invoice.extension.early_news.is_none() || invoice.submission.is_none() {
+        return;
+    }
+    let kept = invoice.change().extension.early_news.take();
+    for early in kept.iter().flatten().filter(|_| rule!(EarlyNewsCounts)) {
+        // The limit on early news is below those of an invoice, so none of it is refused.
+        let _ = record_news(cx, invoice, &early.news, early.day);
     }
 }
 

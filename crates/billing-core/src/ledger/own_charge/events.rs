@@ -7,7 +7,6 @@
 //! ledger keeps the earlier record, and builds views only if they can show an untold change.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use billing_account::{Book, Line, lost_here};
@@ -19,40 +18,17 @@ use crate::ids::{AmountMinor, InvoiceId, Reference};
 use crate::journal::FactKind;
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
+use crate::ledger::record::context::ToldChange;
 use crate::ledger::record::packed::unpack;
 use crate::ledger::record::state::Invoice;
 
-/// What [`Ledger::note_untold_changes`] needs to know about the current command.
-#[derive(Clone, Default)]
-pub(in crate::ledger) struct CommandEvents {
-    /// The own invoices that its rules have got. None: the command has made it an own invoice.
-    before: BTreeMap<InvoiceId, Option<InvoiceBefore>>,
-    /// One item for each of its events.
-    told: Vec<ToldChange>,
-}
-
-/// The invoice of an event, and the entry that the event names.
-type ToldChange = (InvoiceId, Option<Reference>);
-
 /// An own invoice as it was before the current command.
 #[derive(Clone)]
-struct InvoiceBefore {
+pub(crate) struct InvoiceBefore {
     /// Shared with the ledger's table, so a rule that changes the invoice changes a copy.
     invoice: Arc<Invoice>,
     /// The only part of a view that also depends on the rest of the ledger.
     to_refund: u64,
-}
-
-impl CommandEvents {
-    /// Notes that the audit log has got an event of the invoice.
-    pub fn tell(&mut self, invoice: &InvoiceId, entry: Option<&Reference>) {
-        self.told.push((invoice.clone(), entry.cloned()));
-    }
-
-    pub fn clear(&mut self) {
-        self.before.clear();
-        self.told.clear();
-    }
 }
 
 impl Ledger {
@@ -71,46 +47,47 @@ impl Ledger {
     }
 
     /// Keeps an own invoice that a rule is about to get, unless the command has had it before.
-    pub(in crate::ledger) fn keep_invoice_before(&mut self, invoice: &Arc<Invoice>) {
+    pub(crate) fn keep_invoice_before(&mut self, invoice: &Arc<Invoice>) {
         if self.lacks_invoice_before(invoice) {
             let before = InvoiceBefore {
                 invoice: Arc::clone(invoice),
                 to_refund: self.sum_to_refund(invoice),
             };
-            let events = &mut self.context.events;
-            events.before.insert(invoice.id.clone(), Some(before));
+            self.work.before.insert(invoice.id.clone(), Some(before));
         }
     }
+}
 
+impl Ledger {
     /// Notes an invoice that a rule has just made an own one.
-    pub(in crate::ledger) fn note_if_newly_own(&mut self, invoice: &Invoice) {
+    pub(crate) fn note_if_newly_own(&mut self, invoice: &Invoice) {
         if self.lacks_invoice_before(invoice) {
-            self.context.events.before.insert(invoice.id.clone(), None);
+            self.work.before.insert(invoice.id.clone(), None);
         }
     }
 
     fn lacks_invoice_before(&self, invoice: &Invoice) -> bool {
         invoice.has_own_charges()
-            && self.has(Addition::Events)
-            && !self.context.events.before.contains_key(&invoice.id)
+            && self.cx.has(Addition::Events)
+            && !self.work.before.contains_key(&invoice.id)
     }
 
     /// Ends a command: writes a record for each change of an own invoice that has no event yet.
-    pub(in crate::ledger) fn note_untold_changes(&mut self) {
-        let mut events = std::mem::take(&mut self.context.events);
-        if !events.before.is_empty() {
-            events.told.sort_unstable();
+    pub(crate) fn note_untold_changes(&mut self) {
+        let mut told = std::mem::take(&mut self.cx.effects.told);
+        if !self.work.before.is_empty() {
+            told.sort_unstable();
         }
-        for (id, before) in &events.before {
-            let start = events.told.partition_point(|(other, _)| other < id);
-            let end = events.told.partition_point(|(other, _)| other <= id);
-            for change in self.untold_changes(id, before.as_ref(), &events.told[start..end]) {
-                self.append_ledger_audit(change.event(id));
+        for (id, before) in std::mem::take(&mut self.work.before) {
+            let start = told.partition_point(|(other, _)| *other < id);
+            let end = told.partition_point(|(other, _)| *other <= id);
+            for change in self.untold_changes(&id, before.as_ref(), &told[start..end]) {
+                self.cx.append_ledger_audit(change.event(&id));
             }
         }
         // The next command reuses the memory.
-        events.clear();
-        self.context.events = events;
+        told.clear();
+        self.cx.effects.told = told;
     }
 
     /// Returns the invoice's changes that need a record. `told` has its events of this command.

@@ -2,6 +2,11 @@
 
 use billing_leases::{Attempt, Decline, Proof};
 
+use super::holders::note_function_ended;
+use super::life_cycle::record_status;
+use super::payment::{question_payment, record_own_payment};
+use super::reopen::contradict_person;
+use super::state::{own_look_up_in_ms, own_reply};
 use super::tracked::{Report, Source};
 use crate::audit::AuditEvent;
 use crate::command::{
@@ -12,9 +17,13 @@ use crate::ids::{
     DeclineCode, Detail, Evidence, FencingToken, IdempotencyKey, Reference, RetryInMs,
 };
 use crate::journal::Doubt;
-use crate::ledger::Ledger;
-use crate::ledger::attempt::settle::{NextAttempt, keep_wait, record_decline};
+use crate::ledger::attempt::invoices::close_invoice;
+use crate::ledger::attempt::settle::{
+    NextAttempt, check_key, end_without_charge, keep_wait, record_decline,
+};
+use crate::ledger::lease::holders::{end_lease_by_command, held_by_other};
 use crate::ledger::legacy::Addition;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, LastSettlement, Phase, backoff_ms};
 use crate::limits::NOT_SENT;
@@ -22,322 +31,330 @@ use crate::own_charge::OwnAttempt;
 use crate::rejection::{Rejection, invalid};
 use crate::reply::{AttemptState, Reply, ReviewReason};
 
-impl Ledger {
-    /// Records the outcome of an own attempt, and ends the sender's lease if that still stands.
-    /// Replies with what Begin would answer now. `has_ended`: the sender's function has ended.
-    ///
-    /// A payment is recorded even for an unknown invoice, because a restore may have lost its
-    /// attempt. Refuses the key of an attempt that a gate has begun.
-    pub(crate) fn finish_own_charge(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        finish: &FinishOwnCharge,
-        has_ended: bool,
-    ) -> Result<Reply, Rejection> {
-        self.check_key(&invoice.id, &finish.key)?;
-        invoice.check_not_begun_by_gate(&finish.key)?;
-        if !matches!(finish.outcome, OwnOutcome::Charged(_)) {
-            invoice.check_exists()?;
-        }
-        let is_late_copy = has_ended && invoice.is_late_copy_of_unknown(finish)?;
-        if has_ended {
-            self.note_function_ended(invoice, finish.key.number, finish.token);
-        }
-        if !is_late_copy {
-            self.record_unless_repeated(invoice, finish)?;
-        }
-        if invoice.is_leased_to_sender(finish) {
-            self.end_lease_by_command(invoice);
-        }
-        Ok(self.own_reply(invoice))
+/// Records the outcome of an own attempt, and ends the sender's lease if that still stands.
+/// Replies with what Begin would answer now. `has_ended`: the sender's function has ended.
+///
+/// A payment is recorded even for an unknown invoice, because a restore may have lost its
+/// attempt. Refuses the key of an attempt that a gate has begun.
+pub(crate) fn finish_own_charge(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    finish: &FinishOwnCharge,
+    has_ended: bool,
+) -> Result<Reply, Rejection> {
+    check_key(cx, &invoice.id, &finish.key)?;
+    invoice.check_not_begun_by_gate(&finish.key)?;
+    if !matches!(finish.outcome, OwnOutcome::Charged(_)) {
+        invoice.check_exists()?;
     }
-
-    /// Records the outcome, unless the invoice's last report was this one.
-    fn record_unless_repeated(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        finish: &FinishOwnCharge,
-    ) -> Result<(), Rejection> {
-        let report = LastSettlement {
-            token: finish.token,
-            number: finish.key.number,
-            outcome: digest(Tag::Outcome, &finish.outcome, &mut self.context.scratch),
-        };
-        if invoice.last_settlement.as_deref() == Some(&report) {
-            return Ok(());
-        }
-        self.record_own_outcome(invoice, finish)?;
-        // A repeat changes no PAID invoice, so most records need not keep the report.
-        if invoice.phase != Phase::Paid {
-            invoice.change().last_settlement = Some(Box::new(report));
-        }
-        Ok(())
+    let is_late_copy = has_ended && invoice.is_late_copy_of_unknown(finish)?;
+    if has_ended {
+        note_function_ended(cx, invoice, finish.key.number, finish.token);
     }
+    if !is_late_copy {
+        record_unless_repeated(cx, invoice, finish)?;
+    }
+    if invoice.is_leased_to_sender(finish) {
+        end_lease_by_command(cx, invoice);
+    }
+    Ok(own_reply(cx, invoice))
+}
 
-    fn record_own_outcome(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        finish: &FinishOwnCharge,
-    ) -> Result<(), Rejection> {
-        match &finish.outcome {
-            OwnOutcome::Charged(payment) => self.record_own_payment(invoice, finish, payment),
-            OwnOutcome::Declined { code, retry } => {
-                let next = self.next_after_decline(invoice, *retry);
-                self.record_no_charge(invoice, finish, code, None, next)
+/// Records the outcome, unless the invoice's last report was this one.
+fn record_unless_repeated(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    finish: &FinishOwnCharge,
+) -> Result<(), Rejection> {
+    let report = LastSettlement {
+        token: finish.token,
+        number: finish.key.number,
+        outcome: digest(Tag::Outcome, &finish.outcome, &mut cx.scratch),
+    };
+    if invoice.last_settlement.as_deref() == Some(&report) {
+        return Ok(());
+    }
+    record_own_outcome(cx, invoice, finish)?;
+    // A repeat changes no PAID invoice, so most records need not keep the report.
+    if invoice.phase != Phase::Paid {
+        invoice.change().last_settlement = Some(Box::new(report));
+    }
+    Ok(())
+}
+
+fn record_own_outcome(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    finish: &FinishOwnCharge,
+) -> Result<(), Rejection> {
+    match &finish.outcome {
+        OwnOutcome::Charged(payment) => record_own_payment(cx, invoice, finish, payment),
+        OwnOutcome::Declined { code, retry } => {
+            let next = next_after_decline(cx, invoice, *retry);
+            record_no_charge(cx, invoice, finish, code, None, next)
+        }
+        OwnOutcome::Failed {
+            payment,
+            code,
+            retry,
+        } => {
+            let next = next_after_decline(cx, invoice, *retry);
+            let reason = Detail::new(&format!("the payment {payment} has failed")).ok();
+            record_no_charge(cx, invoice, finish, code, reason, next)?;
+            // News without a reference has said that this payment has succeeded.
+            let entry = invoice.entry_of(payment);
+            if invoice.holds(&entry) {
+                question_payment(cx, invoice, entry, Doubt::AlsoFailed);
             }
-            OwnOutcome::Failed {
-                payment,
-                code,
-                retry,
-            } => {
-                let next = self.next_after_decline(invoice, *retry);
-                let reason = Detail::new(&format!("the payment {payment} has failed")).ok();
-                self.record_no_charge(invoice, finish, code, reason, next)?;
-                // News without a reference has said that this payment has succeeded.
-                let entry = invoice.entry_of(payment);
-                if invoice.holds(&entry) {
-                    self.question_payment(invoice, entry, Doubt::AlsoFailed);
-                }
-                Ok(())
-            }
-            OwnOutcome::NotSent { detail, retry_in } => {
-                let next = NextAttempt {
-                    retry_in: Some(*retry_in),
-                    counted: false,
-                };
-                let code = DeclineCode::new(NOT_SENT)?;
-                self.record_no_charge(invoice, finish, &code, detail.clone(), next)
-            }
-            OwnOutcome::Unknown { detail } => self.record_unknown(invoice, finish, detail.clone()),
-            OwnOutcome::NotCharged {
-                stopped_holder,
-                evidence,
-            } => self.record_look_up(invoice, finish, stopped_holder, evidence),
-            OwnOutcome::Pending(pending) => {
-                let report = invoice.report_of(finish, &pending.id)?;
-                let expected_in_ms = pending.expected_in_ms;
-                self.record_status(invoice, report, &PaymentStatus::Pending { expected_in_ms })
-            }
+            Ok(())
+        }
+        OwnOutcome::NotSent { detail, retry_in } => {
+            let next = NextAttempt {
+                retry_in: Some(*retry_in),
+                counted: false,
+            };
+            let code = DeclineCode::new(NOT_SENT)?;
+            record_no_charge(cx, invoice, finish, &code, detail.clone(), next)
+        }
+        OwnOutcome::Unknown { detail } => record_unknown(cx, invoice, finish, detail.clone()),
+        OwnOutcome::NotCharged {
+            stopped_holder,
+            evidence,
+        } => record_look_up(cx, invoice, finish, stopped_holder, evidence),
+        OwnOutcome::Pending(pending) => {
+            let report = invoice.report_of(finish, &pending.id)?;
+            let expected_in_ms = pending.expected_in_ms;
+            record_status(
+                cx,
+                invoice,
+                report,
+                &PaymentStatus::Pending { expected_in_ms },
+            )
         }
     }
+}
 
-    /// Returns when an attempt may follow a decline, if at all. The ledger's limit on retries also
-    /// holds for a caller that names its waits, so that a person is told in the end.
-    pub(super) fn next_after_decline(&self, invoice: &Invoice, retry: OwnRetry) -> NextAttempt {
-        let config = &self.config;
-        let retry_in = match retry {
-            _ if invoice.retries + 1 >= config.retries_max => None,
-            OwnRetry::Never => None,
-            OwnRetry::After(wait) => Some(wait),
-            OwnRetry::BackOff => Some(RetryInMs::nearest(backoff_ms(
-                config.retry_backoff_ms_min,
-                config.retry_backoff_ms_max,
-                invoice.retries,
-            ))),
-        };
-        NextAttempt {
-            retry_in,
-            counted: true,
-        }
+/// Returns when an attempt may follow a decline, if at all. The ledger's limit on retries also
+/// holds for a caller that names its waits, so that a person is told in the end.
+pub(super) fn next_after_decline(cx: &Context, invoice: &Invoice, retry: OwnRetry) -> NextAttempt {
+    let config = &cx.config;
+    let retry_in = match retry {
+        _ if invoice.retries + 1 >= config.retries_max => None,
+        OwnRetry::Never => None,
+        OwnRetry::After(wait) => Some(wait),
+        OwnRetry::BackOff => Some(RetryInMs::nearest(backoff_ms(
+            config.retry_backoff_ms_min,
+            config.retry_backoff_ms_max,
+            invoice.retries,
+        ))),
+    };
+    NextAttempt {
+        retry_in,
+        counted: true,
     }
+}
 
-    /// Records a holder's word that its request was declined or not sent. That ends the attempt
-    /// only if no other request with the key can exist, and no payment is pending. `next.counted`
-    /// is false for "not sent".
-    fn record_no_charge(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        finish: &FinishOwnCharge,
-        code: &DeclineCode,
-        reason: Option<Detail>,
-        next: NextAttempt,
-    ) -> Result<(), Rejection> {
-        let token = finish.token;
-        let attempt = invoice.attempt_of_holder(finish)?;
-        if !attempt.is_unresolved() {
-            // A look-up has found a payment, and the only holder denies it.
-            if attempt.decline_is_final(Finality::SoleSend, token, false)
-                && let Some(payment) = invoice.payment_of_attempt(attempt.number).cloned()
-            {
-                self.question_payment(invoice, payment, Doubt::AttemptNotOpen);
-            }
-            return Ok(());
-        }
-        let decline = next.counted.then(|| Decline {
-            code: code.clone(),
-            retryable: next.retry_in.is_some(),
-        });
-        let finality = match invoice.awaited_payment() {
-            Some(_) => Finality::None,
-            None => Finality::SoleSend,
-        };
-        let proof = record_decline(invoice, token, finality, decline);
-        if next.counted {
-            let wait = invoice.attempt_extension().wait_after_decline;
-            keep_wait(wait, next.retry_in);
-        } else {
-            invoice.change().slot.note_not_sent(token);
-        }
-        if reason.is_some() || invoice.notes.is_some() {
-            invoice.change().notes_mut().reason = reason.clone();
-        }
-        let what = AuditEvent::NotCharged {
-            code: code.clone(),
-            reason,
-            finality,
-            proven: proof.is_some(),
-            retry_in: next.retry_in,
-            counted: next.counted,
-        };
-        self.append_audit(what, Some(&invoice.id), token, Some(finish.key.number));
-        if let Some(proof) = proof {
-            self.end_own_attempt(invoice, proof, next);
-        }
-        Ok(())
-    }
-
-    /// Notes that a holder does not know the outcome. From then on, no holder's word ends the
-    /// attempt without a charge.
-    fn record_unknown(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        finish: &FinishOwnCharge,
-        detail: Option<Detail>,
-    ) -> Result<(), Rejection> {
-        let number = finish.key.number;
-        let attempt = invoice.attempt_of_holder(finish)?;
-        if matches!(
-            attempt.state,
-            AttemptState::Settled | AttemptState::Declined
-        ) {
-            return Ok(());
-        }
-        if attempt.is_unresolved() {
-            let slot = &mut invoice.change().slot;
-            slot.note_unknown(finish.token, self.scalars.now);
-        }
-        let what = AuditEvent::Unknown { detail };
-        self.append_audit(what, Some(&invoice.id), finish.token, Some(number));
-        self.contradict_person(invoice, number);
-        Ok(())
-    }
-
-    /// Ends the attempt because the application has found no payment, and confirms that the
-    /// holders have stopped. If the attempt has a payment, an operator must say which is true.
-    fn record_look_up(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        finish: &FinishOwnCharge,
-        stopped_holder: &Detail,
-        evidence: &Evidence,
-    ) -> Result<(), Rejection> {
-        let attempt = invoice.own_attempt(&finish.key)?;
-        if !attempt.is_unresolved() {
-            if self.has(Addition::OwnPayments)
-                && let Some(payment) = invoice.payment_of_attempt(attempt.number).cloned()
-            {
-                self.question_payment(invoice, payment, Doubt::AttemptNotOpen);
-            }
-            return Ok(());
-        }
-        let seconds = self.check_no_request_runs(invoice)?;
-        let holder = attempt
-            .own()
-            .map(OwnAttempt::holder_names)
-            .unwrap_or_default();
-        if holder != stopped_holder.as_str() {
-            let bound = format!(
-                "{holder}, once you know that no such process has run for the last {seconds} s"
-            );
-            return Err(invalid("stopped_holder", bound));
-        }
-        self.end_by_person(invoice, evidence);
-        Ok(())
-    }
-
-    /// Ends the unresolved own attempt because an operator has found no payment. The operator must
-    /// confirm the stop of the holders that have not reported their end.
-    pub(crate) fn resolve_own_not_charged(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        resolve: &ResolveCharge,
-    ) -> Result<Reply, Rejection> {
-        let seconds = self.check_no_request_runs(invoice)?;
-        let attempt = invoice.require_unresolved_attempt()?;
-        if !self.context.act.confirmed && !attempt.have_holders_ended() {
-            let holder = attempt.running_holder_names();
-            let bound = format!(
-                "set: {holder} was permitted to charge, and must have stopped {seconds} s before \
-                 your look-up. If it can still send its request, the customer pays twice"
-            );
-            return Err(invalid("confirmed", bound));
-        }
-        self.end_by_person(invoice, &resolve.evidence);
-        invoice.status_reply()
-    }
-
-    /// Refuses a look-up without a payment while a payment is pending, the invoice is leased, or a
-    /// request may still succeed. Returns for how many seconds the holders must have been stopped.
-    fn check_no_request_runs(&self, invoice: &Invoice) -> Result<u64, Rejection> {
-        let attempt = invoice.require_unresolved_attempt()?;
-        invoice.check_nothing_pending()?;
-        if invoice.is_leased() {
-            return Err(self.held_by_other(invoice));
-        }
-        let in_ms = self.own_look_up_in_ms(invoice, attempt);
-        if in_ms > 0 {
-            let invoice = invoice.id.clone();
-            return Err(Rejection::TooEarly { invoice, in_ms });
-        }
-        Ok(attempt.in_flight_ms().div_ceil(1_000))
-    }
-
-    /// Ends the unresolved attempt because a person's search has found no payment.
-    pub(super) fn end_by_person(&mut self, invoice: &mut InvoiceHandle, evidence: &Evidence) {
-        let what = AuditEvent::Resolved {
-            verdict: Resolution::NotCharged,
-            evidence: evidence.clone(),
-        };
-        let number = invoice.unresolved_attempt().map(|attempt| attempt.number);
-        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, number);
-        let proof = Proof::Person {
-            at: self.scalars.now,
-            evidence: evidence.clone(),
-        };
-        let next = NextAttempt {
-            retry_in: Some(RetryInMs::NOW),
-            counted: false,
-        };
-        self.end_own_attempt(invoice, proof, next);
-    }
-
-    /// Ends the unresolved attempt without a charge, and the review that has only asked for its
-    /// outcome.
-    pub(super) fn end_own_attempt(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        proof: Proof,
-        next: NextAttempt,
-    ) {
-        if invoice.phase == Phase::Review(ReviewReason::Unanswered) {
-            self.close_invoice(invoice, Phase::Ready, AuditEvent::Requeued { reason: None });
-        }
-        if invoice
-            .unresolved_attempt()
-            .is_some_and(|attempt| attempt.decline.is_some())
+/// Records a holder's word that its request was declined or not sent. That ends the attempt
+/// only if no other request with the key can exist, and no payment is pending. `next.counted`
+/// is false for "not sent".
+fn record_no_charge(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    finish: &FinishOwnCharge,
+    code: &DeclineCode,
+    reason: Option<Detail>,
+    next: NextAttempt,
+) -> Result<(), Rejection> {
+    let token = finish.token;
+    let attempt = invoice.attempt_of_holder(finish)?;
+    if !attempt.is_unresolved() {
+        // A look-up has found a payment, and the only holder denies it.
+        if attempt.decline_is_final(Finality::SoleSend, token, false)
+            && let Some(payment) = invoice.payment_of_attempt(attempt.number).cloned()
         {
-            invoice.change().forget_lost_attempts();
+            question_payment(cx, invoice, payment, Doubt::AttemptNotOpen);
         }
-        self.end_without_charge(invoice, proof, Some(next));
-        self.await_next_call(invoice);
+        return Ok(());
     }
+    let decline = next.counted.then(|| Decline {
+        code: code.clone(),
+        retryable: next.retry_in.is_some(),
+    });
+    let finality = match invoice.awaited_payment() {
+        Some(_) => Finality::None,
+        None => Finality::SoleSend,
+    };
+    let proof = record_decline(invoice, token, finality, decline);
+    if next.counted {
+        let wait = invoice.attempt_extension().wait_after_decline;
+        keep_wait(wait, next.retry_in);
+    } else {
+        invoice.change().slot.note_not_sent(token);
+    }
+    if reason.is_some() || invoice.notes.is_some() {
+        invoice.change().notes_mut().reason = reason.clone();
+    }
+    let what = AuditEvent::NotCharged {
+        code: code.clone(),
+        reason,
+        finality,
+        proven: proof.is_some(),
+        retry_in: next.retry_in,
+        counted: next.counted,
+    };
+    cx.append_audit(what, Some(&invoice.id), token, Some(finish.key.number));
+    if let Some(proof) = proof {
+        end_own_attempt(cx, invoice, proof, next);
+    }
+    Ok(())
+}
 
-    /// Lets the application's time for its next call count from the end of the invoice's wait.
-    pub(super) fn await_next_call(&self, invoice: &mut InvoiceHandle) {
-        if !invoice.is_settled() {
-            let wait_ms = self.scalars.now.ms_until(invoice.chargeable_from());
-            invoice.change().extension.called_at = Some(self.wall_earliest().plus(wait_ms));
+/// Notes that a holder does not know the outcome. From then on, no holder's word ends the
+/// attempt without a charge.
+fn record_unknown(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    finish: &FinishOwnCharge,
+    detail: Option<Detail>,
+) -> Result<(), Rejection> {
+    let number = finish.key.number;
+    let attempt = invoice.attempt_of_holder(finish)?;
+    if matches!(
+        attempt.state,
+        AttemptState::Settled | AttemptState::Declined
+    ) {
+        return Ok(());
+    }
+    if attempt.is_unresolved() {
+        let slot = &mut invoice.change().slot;
+        slot.note_unknown(finish.token, cx.scalars.now);
+    }
+    let what = AuditEvent::Unknown { detail };
+    cx.append_audit(what, Some(&invoice.id), finish.token, Some(number));
+    contradict_person(cx, invoice, number);
+    Ok(())
+}
+
+/// Ends the attempt because the application has found no payment, and confirms that the
+/// holders have stopped. If the attempt has a payment, an operator must say which is true.
+fn record_look_up(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    finish: &FinishOwnCharge,
+    stopped_holder: &Detail,
+    evidence: &Evidence,
+) -> Result<(), Rejection> {
+    let attempt = invoice.own_attempt(&finish.key)?;
+    if !attempt.is_unresolved() {
+        if cx.has(Addition::OwnPayments)
+            && let Some(payment) = invoice.payment_of_attempt(attempt.number).cloned()
+        {
+            question_payment(cx, invoice, payment, Doubt::AttemptNotOpen);
         }
+        return Ok(());
+    }
+    let seconds = check_no_request_runs(cx, invoice)?;
+    let holder = attempt
+        .own()
+        .map(OwnAttempt::holder_names)
+        .unwrap_or_default();
+    if holder != stopped_holder.as_str() {
+        let bound = format!(
+            "{holder}, once you know that no such process has run for the last {seconds} s"
+        );
+        return Err(invalid("stopped_holder", bound));
+    }
+    end_by_person(cx, invoice, evidence);
+    Ok(())
+}
+
+/// Ends the unresolved own attempt because an operator has found no payment. The operator must
+/// confirm the stop of the holders that have not reported their end.
+pub(crate) fn resolve_own_not_charged(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    resolve: &ResolveCharge,
+) -> Result<Reply, Rejection> {
+    let seconds = check_no_request_runs(cx, invoice)?;
+    let attempt = invoice.require_unresolved_attempt()?;
+    if !cx.act.confirmed && !attempt.have_holders_ended() {
+        let holder = attempt.running_holder_names();
+        let bound = format!(
+            "set: {holder} was permitted to charge, and must have stopped {seconds} s before \
+             your look-up. If it can still send its request, the customer pays twice"
+        );
+        return Err(invalid("confirmed", bound));
+    }
+    end_by_person(cx, invoice, &resolve.evidence);
+    invoice.status_reply()
+}
+
+/// Refuses a look-up without a payment while a payment is pending, the invoice is leased, or a
+/// request may still succeed. Returns for how many seconds the holders must have been stopped.
+fn check_no_request_runs(cx: &Context, invoice: &Invoice) -> Result<u64, Rejection> {
+    let attempt = invoice.require_unresolved_attempt()?;
+    invoice.check_nothing_pending()?;
+    if invoice.is_leased() {
+        return Err(held_by_other(cx, invoice));
+    }
+    let in_ms = own_look_up_in_ms(cx, invoice, attempt);
+    if in_ms > 0 {
+        let invoice = invoice.id.clone();
+        return Err(Rejection::TooEarly { invoice, in_ms });
+    }
+    Ok(attempt.in_flight_ms().div_ceil(1_000))
+}
+
+/// Ends the unresolved attempt because a person's search has found no payment.
+pub(super) fn end_by_person(cx: &mut Context, invoice: &mut InvoiceHandle, evidence: &Evidence) {
+    let what = AuditEvent::Resolved {
+        verdict: Resolution::NotCharged,
+        evidence: evidence.clone(),
+    };
+    let number = invoice.unresolved_attempt().map(|attempt| attempt.number);
+    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, number);
+    let proof = Proof::Person {
+        at: cx.scalars.now,
+        evidence: evidence.clone(),
+    };
+    let next = NextAttempt {
+        retry_in: Some(RetryInMs::NOW),
+        counted: false,
+    };
+    end_own_attempt(cx, invoice, proof, next);
+}
+
+/// Ends the unresolved attempt without a charge, and the review that has only asked for its
+/// outcome.
+pub(super) fn end_own_attempt(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    proof: Proof,
+    next: NextAttempt,
+) {
+    if invoice.phase == Phase::Review(ReviewReason::Unanswered) {
+        close_invoice(
+            cx,
+            invoice,
+            Phase::Ready,
+            AuditEvent::Requeued { reason: None },
+        );
+    }
+    if invoice
+        .unresolved_attempt()
+        .is_some_and(|attempt| attempt.decline.is_some())
+    {
+        invoice.change().forget_lost_attempts();
+    }
+    end_without_charge(cx, invoice, proof, Some(next));
+    await_next_call(cx, invoice);
+}
+
+/// Lets the application's time for its next call count from the end of the invoice's wait.
+pub(super) fn await_next_call(cx: &Context, invoice: &mut InvoiceHandle) {
+    if !invoice.is_settled() {
+        let wait_ms = cx.scalars.now.ms_until(invoice.chargeable_from());
+        invoice.change().extension.called_at = Some(cx.wall_earliest().plus(wait_ms));
     }
 }
 

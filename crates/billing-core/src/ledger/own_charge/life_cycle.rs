@@ -1,12 +1,17 @@
 //! The life cycle of an own payment: its state, and what each report does in each state. The table
 //! in docs/internals/own-payments.md has the same rows.
 
-use super::reversals::BackKind;
+use super::money_back::record_money_back;
+use super::pending::{
+    confirm_pending, end_pending_as_failed, record_late_pending, remember_failure, start_pending,
+};
+use super::reversals::{BackKind, record_reversal};
+use super::success::{record_success, record_success_after_loss, repeat_success};
 use super::tracked::{Order, Report, Source};
 use crate::command::PaymentStatus;
 use crate::ids::{AmountMinor, Reference};
 use crate::journal::Doubt;
-use crate::ledger::Ledger;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::own_payment::TrackedPayment;
@@ -36,90 +41,86 @@ enum End {
     Lost(AmountMinor),
 }
 
-impl Ledger {
-    /// Records the status of a payment, as a holder, news, a look-up or a person reports it.
-    pub(super) fn record_status(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        report: Report<'_>,
-        status: &PaymentStatus,
-    ) -> Result<(), Rejection> {
-        use End::{Failed, Lost, Succeeded};
-        use Order::{Earlier, Later, Unclear};
-        use PaymentState::{Ended, New, Pending, PresentedAgain, SecondId};
-        use PaymentStatus as News;
+/// Records the status of a payment, as a holder, news, a look-up or a person reports it.
+pub(super) fn record_status(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    report: Report<'_>,
+    status: &PaymentStatus,
+) -> Result<(), Rejection> {
+    use End::{Failed, Lost, Succeeded};
+    use Order::{Earlier, Later, Unclear};
+    use PaymentState::{Ended, New, Pending, PresentedAgain, SecondId};
+    use PaymentStatus as News;
 
-        let id = report.payment;
-        let order = invoice.order_of_status(&report, status);
-        match (invoice.payment_state(id), status, order) {
-            // The success has overtaken this report, which may still bring the payment's attempt.
-            (Ended(Succeeded) | PresentedAgain(Succeeded), News::Pending { .. }, _)
-                if order == Earlier || !invoice.may_run_again(id) =>
-            {
-                self.repeat_success(invoice, report, None, None)
-            }
-            // The holder has reported the success without an id.
-            (
-                New | Pending | Ended(Failed | Lost(_)) | PresentedAgain(Failed | Lost(_)),
-                News::Pending { .. },
-                _,
-            ) if invoice.unnamed_payment_of(report.attempt).is_some() => Ok(()),
-            (New, News::Pending { expected_in_ms }, _) => {
-                self.start_pending(invoice, report, *expected_in_ms, None)
-            }
-            (Ended(_), News::Pending { .. }, Earlier) => self.record_late_pending(invoice, report),
-            (Ended(_), News::Pending { expected_in_ms }, Later | Unclear) => {
-                self.start_pending(invoice, report, *expected_in_ms, Some(order))
-            }
-            (Pending | PresentedAgain(_), News::Pending { expected_in_ms }, _) => {
-                self.confirm_pending(invoice, report, *expected_in_ms, order)
-            }
-
-            (New | Pending, News::Succeeded { amount, currency }, _)
-            | (PresentedAgain(Failed), News::Succeeded { amount, currency }, Later) => {
-                self.record_success(invoice, report, *amount, *currency, None)
-            }
-            (Ended(Failed) | PresentedAgain(Failed), News::Succeeded { amount, currency }, _) => {
-                let doubt = (report.source != Source::Person).then_some(Doubt::AlsoFailed);
-                self.record_success(invoice, report, *amount, *currency, doubt)
-            }
-            (
-                Ended(Succeeded) | PresentedAgain(Succeeded),
-                News::Succeeded { amount, currency },
-                _,
-            ) => self.repeat_success(invoice, report, *amount, *currency),
-            (Ended(Lost(_)) | PresentedAgain(Lost(_)), News::Succeeded { .. }, Earlier) => Ok(()),
-            (
-                Ended(Lost(lost)) | PresentedAgain(Lost(lost)),
-                News::Succeeded { amount, currency },
-                Later | Unclear,
-            ) => self.record_success_after_loss(invoice, report, lost, *amount, *currency),
-
-            // The failure may be that of an earlier presentation.
-            (Pending | PresentedAgain(_), News::Failed(failure), Earlier | Unclear)
-                if rule!(OldFailureEndsNothing) =>
-            {
-                invoice.note_old_failure(report, failure, order)
-            }
-            (Pending | PresentedAgain(_), News::Failed(failure), _) => {
-                self.end_pending_as_failed(invoice, report, failure)
-            }
-            (Ended(_), News::Failed(_), Earlier) if invoice.has_failed_before(id) => Ok(()),
-            (New | Ended(_) | SecondId, News::Failed(failure), _) => {
-                self.remember_failure(invoice, report, failure, order)
-            }
-
-            (SecondId, News::Pending { .. } | News::Succeeded { .. }, _) => Ok(()),
-
-            // Money that has gone back counts in every state.
-            (_, News::Returned(back), _) => {
-                self.record_money_back(invoice, report, back, BackKind::Return)
-            }
-            (_, News::Refunded(back), _) => {
-                self.record_money_back(invoice, report, back, BackKind::Refund)
-            }
-            (_, News::Reversed(back), _) => self.record_reversal(invoice, report, back),
+    let id = report.payment;
+    let order = invoice.order_of_status(&report, status);
+    match (invoice.payment_state(id), status, order) {
+        // The success has overtaken this report, which may still bring the payment's attempt.
+        (Ended(Succeeded) | PresentedAgain(Succeeded), News::Pending { .. }, _)
+            if order == Earlier || !invoice.may_run_again(id) =>
+        {
+            repeat_success(cx, invoice, report, None, None)
         }
+        // The holder has reported the success without an id.
+        (
+            New | Pending | Ended(Failed | Lost(_)) | PresentedAgain(Failed | Lost(_)),
+            News::Pending { .. },
+            _,
+        ) if invoice.unnamed_payment_of(report.attempt).is_some() => Ok(()),
+        (New, News::Pending { expected_in_ms }, _) => {
+            start_pending(cx, invoice, report, *expected_in_ms, None)
+        }
+        (Ended(_), News::Pending { .. }, Earlier) => record_late_pending(cx, invoice, report),
+        (Ended(_), News::Pending { expected_in_ms }, Later | Unclear) => {
+            start_pending(cx, invoice, report, *expected_in_ms, Some(order))
+        }
+        (Pending | PresentedAgain(_), News::Pending { expected_in_ms }, _) => {
+            confirm_pending(cx, invoice, report, *expected_in_ms, order)
+        }
+
+        (New | Pending, News::Succeeded { amount, currency }, _)
+        | (PresentedAgain(Failed), News::Succeeded { amount, currency }, Later) => {
+            record_success(cx, invoice, report, *amount, *currency, None)
+        }
+        (Ended(Failed) | PresentedAgain(Failed), News::Succeeded { amount, currency }, _) => {
+            let doubt = (report.source != Source::Person).then_some(Doubt::AlsoFailed);
+            record_success(cx, invoice, report, *amount, *currency, doubt)
+        }
+        (Ended(Succeeded) | PresentedAgain(Succeeded), News::Succeeded { amount, currency }, _) => {
+            repeat_success(cx, invoice, report, *amount, *currency)
+        }
+        (Ended(Lost(_)) | PresentedAgain(Lost(_)), News::Succeeded { .. }, Earlier) => Ok(()),
+        (
+            Ended(Lost(lost)) | PresentedAgain(Lost(lost)),
+            News::Succeeded { amount, currency },
+            Later | Unclear,
+        ) => record_success_after_loss(cx, invoice, report, lost, *amount, *currency),
+
+        // The failure may be that of an earlier presentation.
+        (Pending | PresentedAgain(_), News::Failed(failure), Earlier | Unclear)
+            if rule!(OldFailureEndsNothing) =>
+        {
+            invoice.note_old_failure(report, failure, order)
+        }
+        (Pending | PresentedAgain(_), News::Failed(failure), _) => {
+            end_pending_as_failed(cx, invoice, report, failure)
+        }
+        (Ended(_), News::Failed(_), Earlier) if invoice.has_failed_before(id) => Ok(()),
+        (New | Ended(_) | SecondId, News::Failed(failure), _) => {
+            remember_failure(cx, invoice, report, failure, order)
+        }
+
+        (SecondId, News::Pending { .. } | News::Succeeded { .. }, _) => Ok(()),
+
+        // Money that has gone back counts in every state.
+        (_, News::Returned(back), _) => {
+            record_money_back(cx, invoice, report, back, BackKind::Return)
+        }
+        (_, News::Refunded(back), _) => {
+            record_money_back(cx, invoice, report, back, BackKind::Refund)
+        }
+        (_, News::Reversed(back), _) => record_reversal(cx, invoice, report, back),
     }
 }
 
@@ -179,7 +180,7 @@ impl Invoice {
             .is_some_and(TrackedPayment::has_ended_before)
     }
 
-    pub(super) fn has_failed_before(&self, id: &Reference) -> bool {
+    fn has_failed_before(&self, id: &Reference) -> bool {
         self.tracked(id)
             .is_some_and(|payment| payment.failure.is_some())
     }

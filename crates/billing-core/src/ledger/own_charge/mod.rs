@@ -35,35 +35,31 @@
 //! - `changes.rs` reads, cancels and retries the invoice, and records transfers and credit notes.
 //! - `events.rs` makes sure that the application can read each change as an event.
 
-mod answers;
+pub(super) mod answers;
 mod begin;
 mod changes;
-mod dates;
-mod early_news;
+pub(super) mod dates;
+pub(super) mod early_news;
 pub(super) mod events;
-mod finish;
-mod holders;
+pub(super) mod finish;
+pub(super) mod holders;
 mod life_cycle;
-mod look_up;
-mod money_back;
-mod news;
+pub(super) mod look_up;
+pub(super) mod money_back;
+pub(super) mod news;
 mod next_call;
 mod outages;
-mod payment;
-mod pending;
-mod reopen;
+pub(super) mod payment;
+pub(super) mod pending;
+pub(super) mod reopen;
 pub(super) mod request;
-mod reversals;
-mod second_ids;
-mod shared_ids;
-mod state;
-mod success;
+pub(super) mod reversals;
+pub(super) mod second_ids;
+pub(super) mod shared_ids;
+pub(super) mod state;
+pub(super) mod success;
 mod tracked;
-mod unsent;
-mod versions;
-mod view;
-mod waivers;
-
-pub(super) use reversals::BackKind;
-pub(super) use versions::way_without_version;
-pub(super) use waivers::waiver;
+pub(super) mod unsent;
+pub(super) mod versions;
+pub(super) mod view;
+pub(super) mod waivers;

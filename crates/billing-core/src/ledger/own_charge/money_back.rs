@@ -2,219 +2,232 @@
 
 use billing_account::{Account, Line};
 
-use super::reversals::{BackKind, Direction};
+use super::dates::replace_assumed_date;
+use super::life_cycle::record_status;
+use super::payment::question_payment;
+use super::reversals::{
+    BackKind, Direction, doubt_unclear_reversal, follow_return_dates, note_date_of_return,
+    reverse_money_back,
+};
+use super::success::settle_by_entry;
 use super::tracked::{Order, Report, succeeded};
 use crate::audit::AuditEvent;
 use crate::command::{MoneyBack, RecordEntry};
 use crate::entry::EntryKind;
 use crate::ids::{AmountMinor, AttemptNumber, Reference, WallTime};
 use crate::journal::{Doubt, FactKind, Origin};
-use crate::ledger::Ledger;
+use crate::ledger::attempt::invoices::close_invoice;
 use crate::ledger::legacy::Addition;
+use crate::ledger::money::returns::{record_return, verify};
+use crate::ledger::money::status::append_from;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::rejection::{Rejection, invalid};
 use crate::rule;
 
-impl Ledger {
-    /// Records a return or a refund. Refuses the id of any other entry, and a repeat with another
-    /// amount.
-    pub(super) fn record_money_back(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        report: Report<'_>,
-        back: &MoneyBack,
-        kind: BackKind,
-    ) -> Result<(), Rejection> {
-        if !self.has(Addition::LaterNews) {
-            if invoice.has_money_back(report.payment, back, kind)? {
-                return Ok(());
-            }
-            return self.add_money_back(invoice, report, back, kind);
+/// Records a return or a refund. Refuses the id of any other entry, and a repeat with another
+/// amount.
+pub(super) fn record_money_back(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    report: Report<'_>,
+    back: &MoneyBack,
+    kind: BackKind,
+) -> Result<(), Rejection> {
+    if !cx.has(Addition::LaterNews) {
+        if invoice.has_money_back(report.payment, back, kind)? {
+            return Ok(());
         }
-        let account = invoice.account();
-        let known = account.book.line(&back.id);
-        let is_same = |line| invoice.kind_of_money_back(line, report.payment) == Some(kind);
-        if back.id == *report.payment || !known.is_none_or(is_same) {
-            return Err(invalid("id", "new: it names another entry"));
-        }
-        let is_newer = self.note_date_of_return(invoice, &back.id, Direction::Taken, &report)?;
-        // The success has come without a reference, so only this report names the payment's attempt.
-        if invoice.is_unresolved(report.attempt) && invoice.has_plain_success(report.payment) {
-            self.record_implied_success(invoice, Report { at: None, ..report })?;
-        } else if let Some(number) = report.attempt {
-            self.claim_returned_payment(invoice, number, report.payment);
-        }
-        match known {
-            Some(line) => self.verify(invoice, &account, line, Some(back.amount)),
-            None => self.add_money_back(invoice, report, back, kind)?,
-        }
-        if is_newer || known.is_none() {
-            self.follow_return_dates(invoice, &back.id, Some(back.amount), report.at)?;
-        }
-        self.replace_assumed_date(invoice, &back.id, &report);
-        if invoice.has_money_back_of(report.payment, back, kind) {
-            Ok(())
-        } else {
-            Err(invalid("amount_minor", "as it is recorded"))
-        }
+        return add_money_back(cx, invoice, report, back, kind);
     }
-
-    /// Ends the unresolved attempt `number` with a returned payment that news has reported without a
-    /// reference, and returns whether it has done so. After a retry it does not, because the attempt
-    /// may then have presented that payment again.
-    pub(super) fn claim_returned_payment(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        number: AttemptNumber,
-        id: &Reference,
-    ) -> bool {
-        if !self.has(Addition::LaterNews) || !invoice.is_unresolved(Some(number)) {
-            return false;
-        }
-        let account = invoice.account();
-        let entry = invoice.entry_of(id);
-        let mut returns = account.book.returns_of(&entry);
-        let is_claimed = invoice.awaits_retry()
-            && returns.any(Line::is_dispute)
-            && !invoice.is_pending(id)
-            && invoice
-                .attempt_of(id)
-                .is_none_or(|made_by| made_by == number);
-        if is_claimed {
-            self.settle_by_entry(invoice, number, &entry);
-        }
-        is_claimed
+    let account = invoice.account();
+    let known = account.book.line(&back.id);
+    let is_same = |line| invoice.kind_of_money_back(line, report.payment) == Some(kind);
+    if back.id == *report.payment || !known.is_none_or(is_same) {
+        return Err(invalid("id", "new: it names another entry"));
     }
-
-    /// Records the entry of a new return or refund. It proves that its payment has succeeded, so it
-    /// may come first.
-    fn add_money_back(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        report: Report<'_>,
-        back: &MoneyBack,
-        kind: BackKind,
-    ) -> Result<(), Rejection> {
-        let id = report.payment;
-        // After an earlier return, the payment's date is that return's, and says nothing about this one.
-        let is_overtaken = invoice.order_of(&report) == Order::Earlier
-            && (invoice.is_pending(id) || invoice.loss_of(id).is_none());
-        let is_reversed = invoice.direction_of(&back.id) == Some(Direction::Reversed);
-        let is_return = kind == BackKind::Return;
-        let account = invoice.account();
-        let mut entry = invoice.entry_to_take_from(id, back.amount, is_return);
-        let line = account.book.line(&entry);
-        let is_void = line.is_some_and(|line| line.void.is_some());
-        let is_all_lost = !is_void && line.is_some_and(|line| line.is_all_lost());
-        // A further return of a payment that is all lost belongs to a second presentation, unless it
-        // is the one that a person has typed.
-        let may_be_typed = self.has(Addition::LaterNews)
-            && twins(&account, kind, back.amount).any(|twin| twin.is_typed(&account));
-        let is_presented_again = is_return && is_all_lost && !may_be_typed && !is_reversed;
-        let brings_success = line.is_none() || is_presented_again;
-        if brings_success {
-            self.record_implied_success(invoice, report)?;
-            entry = invoice.entry_of(id);
-        }
-        if is_reversed {
-            self.reverse_money_back(invoice, &back.id, &kind.of(&entry))?;
-        } else if is_return && !is_void && !invoice.is_second_id_in_question(id) {
-            let ends_pending = brings_success && invoice.holds(&entry);
-            let payment = invoice.change().track(id)?;
-            payment.attempt = report.attempt;
-            payment.date_new_status(report.at);
-            if is_overtaken {
-                payment.assume_pending(self.scalars.now, self.wall_earliest());
-            } else if ends_pending {
-                payment.pending = None;
-            }
-            invoice.await_retry();
-        }
-        let mut record = RecordEntry::new(&invoice.id, &back.id, kind.of(&entry));
-        record.amount = Some(back.amount);
-        record.at = report.at;
-        // The journal takes the very millisecond of the report for a missing date.
-        if !is_return && self.has(Addition::OneSum) && report.at == Some(self.wall_earliest()) {
-            record.at = report.at.map(|at| WallTime(at.0.saturating_sub(1)));
-        }
-        self.record_return(invoice, &record, false)?;
-        // The provider may have two ids for one payment, whose money is then gone.
-        let other = match line {
-            None if self.has(Addition::LaterNews) => invoice
-                .own_payment_beside(&entry)
-                .or_else(|| payment_beside(&account)),
-            None => invoice.own_payment_beside(&entry),
-            Some(line) if is_return && line.counts && self.has(Addition::LaterNews) => {
-                invoice.payment_that_may_be(&account, line)
-            }
-            Some(_) => None,
-        };
-        if let Some(other) = other.filter(|_| !invoice.is_second_id_in_question(id)) {
-            self.question_payment(invoice, other, Doubt::MayHaveOtherId);
-        }
+    let is_newer = note_date_of_return(cx, invoice, &back.id, Direction::Taken, &report)?;
+    // The success has come without a reference, so only this report names the payment's attempt.
+    if invoice.is_unresolved(report.attempt) && invoice.has_plain_success(report.payment) {
+        record_implied_success(cx, invoice, Report { at: None, ..report })?;
+    } else if let Some(number) = report.attempt {
+        claim_returned_payment(cx, invoice, number, report.payment);
+    }
+    match known {
+        Some(line) => verify(cx, invoice, &account, line, Some(back.amount)),
+        None => add_money_back(cx, invoice, report, back, kind)?,
+    }
+    if is_newer || known.is_none() {
+        follow_return_dates(cx, invoice, &back.id, Some(back.amount), report.at)?;
+    }
+    replace_assumed_date(cx, invoice, &back.id, &report);
+    if invoice.has_money_back_of(report.payment, back, kind) {
         Ok(())
+    } else {
+        Err(invalid("amount_minor", "as it is recorded"))
     }
+}
 
-    /// Records the payment that news about its return or its refund has named first.
-    pub(super) fn record_implied_success(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        report: Report<'_>,
-    ) -> Result<(), Rejection> {
-        let implied = Report {
-            is_implied: true,
-            ..report
-        };
-        self.record_status(invoice, implied, &succeeded(None, None))
+/// Ends the unresolved attempt `number` with a returned payment that news has reported without a
+/// reference, and returns whether it has done so. After a retry it does not, because the attempt
+/// may then have presented that payment again.
+pub(super) fn claim_returned_payment(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    number: AttemptNumber,
+    id: &Reference,
+) -> bool {
+    if !cx.has(Addition::LaterNews) || !invoice.is_unresolved(Some(number)) {
+        return false;
     }
-
-    /// Raises the questions that follow when this entry of an own invoice is recorded or struck. The
-    /// caller must be inside of [`Ledger::change_money`].
-    ///
-    /// - Money that has gone back under a struck id would otherwise be dropped. That id may be a
-    ///   second one of a payment that counts.
-    /// - A typed return or refund and the provider's news may be one: see [`typed_twin`].
-    /// - A reversal whose id has no entry may be about this one.
-    pub(crate) fn doubt_money_back(&mut self, invoice: &mut InvoiceHandle, id: &Reference) {
-        if !self.has(Addition::LaterNews) || !invoice.has_own_charges() {
-            return;
-        }
-        let account = invoice.account();
-        let book = &account.book;
-        let of_struck = book
-            .lines
-            .iter()
-            .filter(|line| line.id() == id || line.kind().payment() == Some(id))
-            .filter(|line| line.void.is_none() && book.is_of_struck_payment(line))
-            .filter(|_| rule!(ReturnOfStruckPaymentIsQuestion))
-            .map(|line| (line, Doubt::OfStruckPayment));
-        let typed = book
-            .line(id)
-            .and_then(|line| typed_twin(&account, line))
-            .filter(|_| rule!(TypedTwinIsQuestion))
-            .map(|line| (line, Doubt::MayRepeatNews));
-        for (line, doubt) in of_struck.chain(typed) {
-            let entry = line.id().clone();
-            self.append_from(Origin::Ledger, invoice, FactKind::Doubted { entry, doubt });
-        }
-        if let Some(line) = book
-            .line(id)
-            .filter(|line| line.void.is_none() && BackKind::of_line(line).is_some())
-        {
-            for reversed in invoice.reversals_without_entry(book) {
-                invoice.suspect_reversal(line.id(), reversed);
-            }
-            self.doubt_unclear_reversal(invoice, id);
-        }
+    let account = invoice.account();
+    let entry = invoice.entry_of(id);
+    let mut returns = account.book.returns_of(&entry);
+    let is_claimed = invoice.awaits_retry()
+        && returns.any(Line::is_dispute)
+        && !invoice.is_pending(id)
+        && invoice
+            .attempt_of(id)
+            .is_none_or(|made_by| made_by == number);
+    if is_claimed {
+        settle_by_entry(cx, invoice, number, &entry);
     }
+    is_claimed
+}
 
-    /// Makes an open invoice FAILED if a bank has returned money since its last retry. The balance
-    /// does that only for an invoice that was closed at the time of the return.
-    pub(crate) fn stop_after_return(&mut self, invoice: &mut InvoiceHandle) {
-        if invoice.awaits_retry() && invoice.phase == Phase::Ready {
-            self.close_invoice(invoice, Phase::Failed, AuditEvent::Failed);
+/// Records the entry of a new return or refund. It proves that its payment has succeeded, so it
+/// may come first.
+fn add_money_back(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    report: Report<'_>,
+    back: &MoneyBack,
+    kind: BackKind,
+) -> Result<(), Rejection> {
+    let id = report.payment;
+    // After an earlier return, the payment's date is that return's, and says nothing about this one.
+    let is_overtaken = invoice.order_of(&report) == Order::Earlier
+        && (invoice.is_pending(id) || invoice.loss_of(id).is_none());
+    let is_reversed = invoice.direction_of(&back.id) == Some(Direction::Reversed);
+    let is_return = kind == BackKind::Return;
+    let account = invoice.account();
+    let mut entry = invoice.entry_to_take_from(id, back.amount, is_return);
+    let line = account.book.line(&entry);
+    let is_void = line.is_some_and(|line| line.void.is_some());
+    let is_all_lost = !is_void && line.is_some_and(|line| line.is_all_lost());
+    // A further return of a payment that is all lost belongs to a second presentation, unless it
+    // is the one that a person has typed.
+    let may_be_typed = cx.has(Addition::LaterNews)
+        && twins(&account, kind, back.amount).any(|twin| twin.is_typed(&account));
+    let is_presented_again = is_return && is_all_lost && !may_be_typed && !is_reversed;
+    let brings_success = line.is_none() || is_presented_again;
+    if brings_success {
+        record_implied_success(cx, invoice, report)?;
+        entry = invoice.entry_of(id);
+    }
+    if is_reversed {
+        reverse_money_back(cx, invoice, &back.id, &kind.of(&entry))?;
+    } else if is_return && !is_void && !invoice.is_second_id_in_question(id) {
+        let ends_pending = brings_success && invoice.holds(&entry);
+        let payment = invoice.change().track(id)?;
+        payment.attempt = report.attempt;
+        payment.date_new_status(report.at);
+        if is_overtaken {
+            payment.assume_pending(cx.scalars.now, cx.wall_earliest());
+        } else if ends_pending {
+            payment.pending = None;
         }
+        invoice.await_retry();
+    }
+    let mut record = RecordEntry::new(&invoice.id, &back.id, kind.of(&entry));
+    record.amount = Some(back.amount);
+    record.at = report.at;
+    // The journal takes the very millisecond of the report for a missing date.
+    if !is_return && cx.has(Addition::OneSum) && report.at == Some(cx.wall_earliest()) {
+        record.at = report.at.map(|at| WallTime(at.0.saturating_sub(1)));
+    }
+    record_return(cx, invoice, &record, false)?;
+    // The provider may have two ids for one payment, whose money is then gone.
+    let other = match line {
+        None if cx.has(Addition::LaterNews) => invoice
+            .own_payment_beside(&entry)
+            .or_else(|| payment_beside(&account)),
+        None => invoice.own_payment_beside(&entry),
+        Some(line) if is_return && line.counts && cx.has(Addition::LaterNews) => {
+            invoice.payment_that_may_be(&account, line)
+        }
+        Some(_) => None,
+    };
+    if let Some(other) = other.filter(|_| !invoice.is_second_id_in_question(id)) {
+        question_payment(cx, invoice, other, Doubt::MayHaveOtherId);
+    }
+    Ok(())
+}
+
+/// Records the payment that news about its return or its refund has named first.
+pub(super) fn record_implied_success(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    report: Report<'_>,
+) -> Result<(), Rejection> {
+    let implied = Report {
+        is_implied: true,
+        ..report
+    };
+    record_status(cx, invoice, implied, &succeeded(None, None))
+}
+
+/// Raises the questions that follow when this entry of an own invoice is recorded or struck. The
+/// caller must be inside of `change_money`.
+///
+/// - Money that has gone back under a struck id would otherwise be dropped. That id may be a
+///   second one of a payment that counts.
+/// - A typed return or refund and the provider's news may be one: see [`typed_twin`].
+/// - A reversal whose id has no entry may be about this one.
+pub(crate) fn doubt_money_back(cx: &mut Context, invoice: &mut InvoiceHandle, id: &Reference) {
+    if !cx.has(Addition::LaterNews) || !invoice.has_own_charges() {
+        return;
+    }
+    let account = invoice.account();
+    let book = &account.book;
+    let of_struck = book
+        .lines
+        .iter()
+        .filter(|line| line.id() == id || line.kind().payment() == Some(id))
+        .filter(|line| line.void.is_none() && book.is_of_struck_payment(line))
+        .filter(|_| rule!(ReturnOfStruckPaymentIsQuestion))
+        .map(|line| (line, Doubt::OfStruckPayment));
+    let typed = book
+        .line(id)
+        .and_then(|line| typed_twin(&account, line))
+        .filter(|_| rule!(TypedTwinIsQuestion))
+        .map(|line| (line, Doubt::MayRepeatNews));
+    for (line, doubt) in of_struck.chain(typed) {
+        let entry = line.id().clone();
+        append_from(
+            cx,
+            Origin::Ledger,
+            invoice,
+            FactKind::Doubted { entry, doubt },
+        );
+    }
+    if let Some(line) = book
+        .line(id)
+        .filter(|line| line.void.is_none() && BackKind::of_line(line).is_some())
+    {
+        for reversed in invoice.reversals_without_entry(book) {
+            invoice.suspect_reversal(line.id(), reversed);
+        }
+        doubt_unclear_reversal(cx, invoice, id);
+    }
+}
+
+/// Makes an open invoice FAILED if a bank has returned money since its last retry. The balance
+/// does that only for an invoice that was closed at the time of the return.
+pub(crate) fn stop_after_return(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    if invoice.awaits_retry() && invoice.phase == Phase::Ready {
+        close_invoice(cx, invoice, Phase::Failed, AuditEvent::Failed);
     }
 }
 

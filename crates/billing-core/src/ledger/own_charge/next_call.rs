@@ -6,7 +6,9 @@ use billing_leases::Attempt;
 use crate::command::Command;
 use crate::ids::WallTime;
 use crate::ledger::Ledger;
+use crate::ledger::collection::case::needs_person;
 use crate::ledger::legacy::Addition;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::state::Invoice;
 use crate::limits::CALL_AGAIN_MS_MAX;
 use crate::own_charge::OwnChargeState;
@@ -21,7 +23,7 @@ const MINUTE_MS: u64 = 60_000;
 
 impl Ledger {
     /// Adds the advice to the reply of a command, if that is the state of an own invoice.
-    pub(in crate::ledger) fn add_next_call(&self, command: &Command, reply: Reply) -> Reply {
+    pub(crate) fn add_next_call(&self, command: &Command, reply: Reply) -> Reply {
         let Reply::OwnChargeState(state) = reply else {
             return reply;
         };
@@ -31,90 +33,93 @@ impl Ledger {
             other => other.invoices_read().next(),
         };
         Reply::OwnChargeState(match id.and_then(|id| self.invoice(id)) {
-            Some(invoice) => {
-                Box::new(self.with_next_call(invoice, *state, self.sum_to_refund(invoice)))
-            }
+            Some(invoice) => Box::new(with_next_call(
+                &self.cx,
+                invoice,
+                *state,
+                self.sum_to_refund(invoice),
+            )),
             None => state,
         })
     }
+}
 
-    /// Returns the state with the advice.
-    pub(super) fn with_next_call(
-        &self,
-        invoice: &Invoice,
-        state: OwnChargeState,
-        to_refund: u64,
-    ) -> OwnChargeState {
-        match state {
-            state if !self.has(Addition::NextCalls) => state,
-            // A node turns this one into an error, whose details have the inner state.
-            OwnChargeState::OtherDebt { why, state } => OwnChargeState::OtherDebt {
-                why,
-                state: Box::new(self.with_next_call(invoice, *state, to_refund)),
-            },
-            state => OwnChargeState::WithNextCall {
-                call_again_in_ms: self.wait_for(invoice, &state).map(|wait_ms| {
-                    let wait_ms = wait_ms.clamp(SOON_MS, CALL_AGAIN_MS_MAX);
-                    self.within_key_life(invoice, wait_ms)
-                }),
-                needs_person: self.needs_person(invoice),
-                to_refund,
-                state: Box::new(state),
-            },
-        }
+/// Returns the state with the advice.
+pub(super) fn with_next_call(
+    cx: &Context,
+    invoice: &Invoice,
+    state: OwnChargeState,
+    to_refund: u64,
+) -> OwnChargeState {
+    match state {
+        state if !cx.has(Addition::NextCalls) => state,
+        // A node turns this one into an error, whose details have the inner state.
+        OwnChargeState::OtherDebt { why, state } => OwnChargeState::OtherDebt {
+            why,
+            state: Box::new(with_next_call(cx, invoice, *state, to_refund)),
+        },
+        state => OwnChargeState::WithNextCall {
+            call_again_in_ms: wait_for(cx, invoice, &state).map(|wait_ms| {
+                let wait_ms = wait_ms.clamp(SOON_MS, CALL_AGAIN_MS_MAX);
+                within_key_life(cx, invoice, wait_ms)
+            }),
+            needs_person: needs_person(cx, invoice),
+            to_refund,
+            state: Box::new(state),
+        },
     }
+}
 
-    /// Returns how long a further call is of no use, or None if the invoice is finished.
-    ///
-    /// The wait for an outcome is as long as it has lasted so far. So a card's answer is found in
-    /// seconds, and a debit costs one look-up an hour.
-    fn wait_for(&self, invoice: &Invoice, state: &OwnChargeState) -> Option<u64> {
-        let poll_since = |since: Option<WallTime>| {
-            let age_ms = since.map_or(0, |since| since.ms_until(self.wall_earliest()));
-            age_ms.max(POLL_MS)
-        };
-        match state {
-            OwnChargeState::Paid { .. } | OwnChargeState::Cancelled => None,
-            OwnChargeState::Held { expires_in_ms, .. } => Some(POLL_MS.min(*expires_in_ms)),
-            OwnChargeState::NotBefore { wait_ms } | OwnChargeState::Withheld { wait_ms, .. } => {
-                Some(*wait_ms)
-            }
-            OwnChargeState::Pending { payment, .. } => {
-                let pending = invoice.tracked(payment).and_then(|known| known.pending);
-                Some(poll_since(pending.map(|pending| pending.since)))
-            }
-            OwnChargeState::OutcomeUnknown { look_up_in_ms, .. } => {
-                let poll_ms = poll_since(invoice.unresolved_attempt().and_then(Attempt::began_at));
-                // From that time on, a look-up without a payment ends the attempt.
-                Some(match *look_up_in_ms {
-                    0 => poll_ms,
-                    decisive_in_ms => poll_ms.min(decisive_in_ms),
-                })
-            }
-            OwnChargeState::Paused(_)
-            | OwnChargeState::OtherAmount { .. }
-            | OwnChargeState::Outdated { .. } => Some(MINUTE_MS),
-            OwnChargeState::NeedsPerson { .. } => Some(CALL_AGAIN_MS_MAX),
-            OwnChargeState::LookUp { state, .. }
-            | OwnChargeState::WithTotal { state, .. }
-            | OwnChargeState::OtherDebt { state, .. }
-            | OwnChargeState::WithNextCall { state, .. } => self.wait_for(invoice, state),
+/// Returns how long a further call is of no use, or None if the invoice is finished.
+///
+/// The wait for an outcome is as long as it has lasted so far. So a card's answer is found in
+/// seconds, and a debit costs one look-up an hour.
+fn wait_for(cx: &Context, invoice: &Invoice, state: &OwnChargeState) -> Option<u64> {
+    let poll_since = |since: Option<WallTime>| {
+        let age_ms = since.map_or(0, |since| since.ms_until(cx.wall_earliest()));
+        age_ms.max(POLL_MS)
+    };
+    match state {
+        OwnChargeState::Paid { .. } | OwnChargeState::Cancelled => None,
+        OwnChargeState::Held { expires_in_ms, .. } => Some(POLL_MS.min(*expires_in_ms)),
+        OwnChargeState::NotBefore { wait_ms } | OwnChargeState::Withheld { wait_ms, .. } => {
+            Some(*wait_ms)
         }
+        OwnChargeState::Pending { payment, .. } => {
+            let pending = invoice.tracked(payment).and_then(|known| known.pending);
+            Some(poll_since(pending.map(|pending| pending.since)))
+        }
+        OwnChargeState::OutcomeUnknown { look_up_in_ms, .. } => {
+            let poll_ms = poll_since(invoice.unresolved_attempt().and_then(Attempt::began_at));
+            // From that time on, a look-up without a payment ends the attempt.
+            Some(match *look_up_in_ms {
+                0 => poll_ms,
+                decisive_in_ms => poll_ms.min(decisive_in_ms),
+            })
+        }
+        OwnChargeState::Paused(_)
+        | OwnChargeState::OtherAmount { .. }
+        | OwnChargeState::Outdated { .. } => Some(MINUTE_MS),
+        OwnChargeState::NeedsPerson { .. } => Some(CALL_AGAIN_MS_MAX),
+        OwnChargeState::LookUp { state, .. }
+        | OwnChargeState::WithTotal { state, .. }
+        | OwnChargeState::OtherDebt { state, .. }
+        | OwnChargeState::WithNextCall { state, .. } => wait_for(cx, invoice, state),
     }
+}
 
-    /// Cuts the wait to half of the time in which a caller can still continue the newest attempt
-    /// with its key. After that time, an unknown outcome needs a look-up or a person.
-    fn within_key_life(&self, invoice: &Invoice, wait_ms: u64) -> u64 {
-        let attempts = invoice.slot.attempts();
-        let attempt = invoice.unresolved_attempt().or(attempts.last());
-        let own = attempt.and_then(Attempt::own);
-        let Some((cluster, wall)) = own.and_then(|own| own.continued_until) else {
-            return wait_ms;
-        };
-        let left_ms = self.scalars.now.ms_until(cluster);
-        match left_ms.min(self.wall_latest().ms_until(wall)) {
-            0 => wait_ms,
-            left_ms => wait_ms.min((left_ms / 2).max(SOON_MS / 10)),
-        }
+/// Cuts the wait to half of the time in which a caller can still continue the newest attempt
+/// with its key. After that time, an unknown outcome needs a look-up or a person.
+fn within_key_life(cx: &Context, invoice: &Invoice, wait_ms: u64) -> u64 {
+    let attempts = invoice.slot.attempts();
+    let attempt = invoice.unresolved_attempt().or(attempts.last());
+    let own = attempt.and_then(Attempt::own);
+    let Some((cluster, wall)) = own.and_then(|own| own.continued_until) else {
+        return wait_ms;
+    };
+    let left_ms = cx.scalars.now.ms_until(cluster);
+    match left_ms.min(cx.wall_latest().ms_until(wall)) {
+        0 => wait_ms,
+        left_ms => wait_ms.min((left_ms / 2).max(SOON_MS / 10)),
     }
 }

@@ -4,36 +4,39 @@
 use billing_leases::Attempt;
 
 use super::request::Begin;
+use super::state::own_refusal;
 use crate::collection::UnpaidCause;
 use crate::command::{Admission, BeginOwnCharge};
 use crate::ledger::Ledger;
+use crate::ledger::attempt::attempts::check_not_paused;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::state::Invoice;
 use crate::own_charge::OwnChargeState;
 use crate::providers::Candidate;
 
-impl Ledger {
-    /// Returns the pause or the outage of the caller's provider. An outage lets an open attempt
-    /// continue, because that risks no further invoice.
-    pub(super) fn refusal_of_provider(
-        &self,
-        invoice: &Invoice,
-        begin: &Begin<'_>,
-    ) -> Option<OwnChargeState> {
-        let (provider, admission) = begin.provider?;
-        if let Err(why) = self.check_not_paused(provider) {
-            return Some(OwnChargeState::Paused(why));
-        }
-        match admission {
-            Admission::Withheld { wait_ms } if invoice.unresolved_attempt().is_none() => {
-                Some(OwnChargeState::Withheld {
-                    provider: provider.clone(),
-                    wait_ms,
-                })
-            }
-            Admission::Withheld { .. } | Admission::Open | Admission::Probe => None,
-        }
+/// Returns the pause or the outage of the caller's provider. An outage lets an open attempt
+/// continue, because that risks no further invoice.
+pub(super) fn refusal_of_provider(
+    cx: &Context,
+    invoice: &Invoice,
+    begin: &Begin<'_>,
+) -> Option<OwnChargeState> {
+    let (provider, admission) = begin.provider?;
+    if let Err(why) = check_not_paused(cx, provider) {
+        return Some(OwnChargeState::Paused(why));
     }
+    match admission {
+        Admission::Withheld { wait_ms } if invoice.unresolved_attempt().is_none() => {
+            Some(OwnChargeState::Withheld {
+                provider: provider.clone(),
+                wait_ms,
+            })
+        }
+        Admission::Withheld { .. } | Admission::Open | Admission::Probe => None,
+    }
+}
 
+impl Ledger {
     /// Tells the leader whether this Begin can be a probe. None: it would open no attempt. A wrong
     /// forecast only delays the probe.
     #[must_use]
@@ -43,7 +46,7 @@ impl Ledger {
             let is_new = self.archived_number(&begin.invoice).is_none();
             return is_new.then_some(Candidate::Fresh);
         };
-        if self.own_refusal(invoice, begin.token(), false).is_some()
+        if own_refusal(&self.cx, invoice, begin.token(), false).is_some()
             || invoice.balance().due != begin.amount.get()
         {
             return None;

@@ -5,222 +5,230 @@ use std::borrow::Cow;
 
 use billing_leases::{Attempt, Proof};
 
+use super::life_cycle::record_status;
+use super::reopen::contradict_person;
+use super::second_ids::doubt_twin_of_returned;
+use super::shared_ids::audit_named_payment;
+use super::state::own_key;
+use super::success::settle_by_entry;
 use super::tracked::{Report, Source, succeeded, usable_id};
 use crate::command::{Charged, FinishOwnCharge, OwnPayment, RecordEntry};
 use crate::entry::EntryKind;
 use crate::ids::{AttemptNumber, Evidence, FencingToken, IdempotencyKey, Reference, WallTime};
 use crate::journal::{Doubt, FactKind};
-use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::legacy::Addition;
-use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::legacy::own_branches::stored_doubt;
+use crate::ledger::money::entries::{posting_of, record_doubted_money_in, record_money_in};
+use crate::ledger::money::status::{MoneyChangeCause, append_fact, change_money};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Charge, Invoice};
 use crate::own_charge::PaymentAlias;
 use crate::rejection::Rejection;
 use crate::reply::AttemptState;
 
-impl Ledger {
-    /// Records that an own attempt has charged the customer.
-    pub(super) fn record_own_payment(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        finish: &FinishOwnCharge,
-        payment: &OwnPayment,
-    ) -> Result<(), Rejection> {
-        let number = finish.key.number;
-        if self.is_from_lost_log(invoice, finish) {
-            return self.record_lost_payment(invoice, finish, payment);
-        }
-        let is_holder = |attempt: &Attempt| attempt.was_permitted_to(finish.token);
-        if let Some(id) = &payment.id
-            && invoice.attempt(number).is_some_and(is_holder)
-        {
-            self.claim_doubted_payment(invoice, number, id);
-        }
-        if self.has(Addition::OwnPayments)
-            && let Some(id) = invoice.id_of(number, payment)
-            && let Ok(report) = invoice.report_of(finish, &id)
-            && invoice.has_history(&report)
-        {
-            return self.record_status(
-                invoice,
-                report,
-                &succeeded(payment.amount, payment.currency),
-            );
-        }
-        let keyed = ReportedAttempt {
-            number,
-            token: finish.token,
-            as_outcome: true,
-        };
-        self.record_attempts_payment(invoice, keyed, payment, None, None)
+/// Records that an own attempt has charged the customer.
+pub(super) fn record_own_payment(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    finish: &FinishOwnCharge,
+    payment: &OwnPayment,
+) -> Result<(), Rejection> {
+    let number = finish.key.number;
+    if is_from_lost_log(cx, invoice, finish) {
+        return record_lost_payment(cx, invoice, finish, payment);
     }
-
-    /// Ends the unresolved attempt `number` with a payment that is in question as that of another
-    /// attempt, and returns whether it has done so. The question stays.
-    ///
-    /// For example, a look-up of attempt 1 searches by the invoice's id, answers late, and names
-    /// the payment of attempt 2. Only attempt 2's holder or a person can put that right. Another
-    /// such look-up might find attempt 1's payment while attempt 2 makes a second one.
-    pub(super) fn claim_doubted_payment(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        number: AttemptNumber,
-        id: &Reference,
-    ) -> bool {
-        let is_claimed = self.has(Addition::UnnamedPayments)
-            && invoice.is_unresolved(Some(number))
-            && invoice.attempt_of(id).is_some_and(|other| other != number)
-            && invoice.account().question_about(id).is_some();
-        if is_claimed {
-            self.settle_by_entry(invoice, number, id);
-        }
-        is_claimed
+    let is_holder = |attempt: &Attempt| attempt.was_permitted_to(finish.token);
+    if let Some(id) = &payment.id
+        && invoice.attempt(number).is_some_and(is_holder)
+    {
+        claim_doubted_payment(cx, invoice, number, id);
     }
-
-    /// Records a payment as the outcome of this attempt, with the provider's date `at`.
-    pub(super) fn record_attempts_payment(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        keyed: ReportedAttempt,
-        payment: &OwnPayment,
-        at: Option<WallTime>,
-        doubt: Option<Doubt>,
-    ) -> Result<(), Rejection> {
-        let number = keyed.number;
-        let derived = || derived_id(&self.own_key(invoice, number));
-        let charged = Charged {
-            reference: payment.id.clone().unwrap_or_else(derived),
-            amount: payment.amount,
-            currency: payment.currency,
-        };
-        let mut record = RecordEntry::new(&invoice.id, &charged.reference, EntryKind::Payment);
-        record.amount = payment.amount;
-        record.currency = payment.currency;
-        record.at = at;
-        let is_of_other = invoice.has_former_payer(Some(number));
-        let doubt = doubt.or(is_of_other.then_some(self.stored_doubt(Doubt::FormerPayer)));
-        let before = invoice.attempt(number).map(|attempt| attempt.state);
-        let is_new = invoice.payment_of_attempt(number).is_none();
-        let may_repeat_news = self.has(Addition::OwnPayments)
-            && payment.id.is_none()
-            && is_new
-            && (invoice.has_unclaimed_payment()
-                || (self.has(Addition::UnnamedPayments) && invoice.has_lost_payment_of(number)));
-        self.record_doubted_money_in(invoice, self.posting(&record), Some(keyed), doubt)?;
-        let contradicted = match before {
-            None => {
-                invoice.change().slot.adopt_lost_attempt(number);
-                None
-            }
-            // Its only holder has said that it has not charged.
-            Some(AttemptState::Declined) => invoice
-                .payment_of_attempt(number)
-                .cloned()
-                .zip(Some(Doubt::AttemptNotOpen)),
-            Some(_) if may_repeat_news => invoice
-                .unnamed_payment_of(Some(number))
-                .zip(Some(Doubt::MayHaveOtherId)),
-            Some(_) => None,
-        };
-        if invoice.is_second_id_in_question(&charged.reference) {
-            // That question covers any other difference between the two reports.
-        } else if let Some((payment, doubt)) =
-            contradicted.or(invoice.payment_contradicted_by(number, &charged))
-        {
-            self.question_payment(invoice, payment, doubt);
-        } else if invoice
-            .attempt(number)
-            .is_some_and(|own| own.was_permitted_to(keyed.token))
-        {
-            // An operator may have struck this id, so that the report has recorded nothing.
-            self.contradict_person(invoice, number);
-        }
-        if is_new {
-            self.doubt_twin_of_returned(invoice, &charged.reference, at);
-        }
-        Ok(())
+    if cx.has(Addition::OwnPayments)
+        && let Some(id) = invoice.id_of(number, payment)
+        && let Ok(report) = invoice.report_of(finish, &id)
+        && invoice.has_history(&report)
+    {
+        return record_status(
+            cx,
+            invoice,
+            report,
+            &succeeded(payment.amount, payment.currency),
+        );
     }
+    let keyed = ReportedAttempt {
+        number,
+        token: finish.token,
+        as_outcome: true,
+    };
+    record_attempts_payment(cx, invoice, keyed, payment, None, None)
+}
 
-    /// Whether the sender's permission is older than the attempt with its key. A restore has then
-    /// lost the sender's attempt, and the ledger has used the number again.
-    fn is_from_lost_log(&self, invoice: &Invoice, finish: &FinishOwnCharge) -> bool {
-        let attempt = invoice.attempt(finish.key.number);
-        self.scalars.now < self.scalars.old_keys_until
-            && finish.token != FencingToken::NONE
-            && attempt.is_some_and(|attempt| finish.token < attempt.first_token())
+/// Ends the unresolved attempt `number` with a payment that is in question as that of another
+/// attempt, and returns whether it has done so. The question stays.
+///
+/// For example, a look-up of attempt 1 searches by the invoice's id, answers late, and names
+/// the payment of attempt 2. Only attempt 2's holder or a person can put that right. Another
+/// such look-up might find attempt 1's payment while attempt 2 makes a second one.
+pub(super) fn claim_doubted_payment(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    number: AttemptNumber,
+    id: &Reference,
+) -> bool {
+    let is_claimed = cx.has(Addition::UnnamedPayments)
+        && invoice.is_unresolved(Some(number))
+        && invoice.attempt_of(id).is_some_and(|other| other != number)
+        && invoice.account().question_about(id).is_some();
+    if is_claimed {
+        settle_by_entry(cx, invoice, number, id);
     }
+    is_claimed
+}
 
-    /// Records a payment that no known attempt has made. Its derived id includes the token, because
-    /// the key alone names the other attempt's payment.
-    fn record_lost_payment(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        finish: &FinishOwnCharge,
-        payment: &OwnPayment,
-    ) -> Result<(), Rejection> {
-        let derived = || usable_id(&format!("{}.{}", finish.key, finish.token));
-        let id = payment.id.clone().unwrap_or_else(derived);
-        let mut record = RecordEntry::new(&invoice.id, &id, EntryKind::Payment);
-        record.amount = payment.amount;
-        record.currency = payment.currency;
-        self.record_money_in(invoice, self.posting(&record), None)?;
-        Ok(())
+/// Records a payment as the outcome of this attempt, with the provider's date `at`.
+pub(super) fn record_attempts_payment(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    keyed: ReportedAttempt,
+    payment: &OwnPayment,
+    at: Option<WallTime>,
+    doubt: Option<Doubt>,
+) -> Result<(), Rejection> {
+    let number = keyed.number;
+    let derived = || derived_id(&own_key(cx, invoice, number));
+    let charged = Charged {
+        reference: payment.id.clone().unwrap_or_else(derived),
+        amount: payment.amount,
+        currency: payment.currency,
+    };
+    let mut record = RecordEntry::new(&invoice.id, &charged.reference, EntryKind::Payment);
+    record.amount = payment.amount;
+    record.currency = payment.currency;
+    record.at = at;
+    let is_of_other = invoice.has_former_payer(Some(number));
+    let doubt = doubt.or(is_of_other.then_some(stored_doubt(cx, Doubt::FormerPayer)));
+    let before = invoice.attempt(number).map(|attempt| attempt.state);
+    let is_new = invoice.payment_of_attempt(number).is_none();
+    let may_repeat_news = cx.has(Addition::OwnPayments)
+        && payment.id.is_none()
+        && is_new
+        && (invoice.has_unclaimed_payment()
+            || (cx.has(Addition::UnnamedPayments) && invoice.has_lost_payment_of(number)));
+    record_doubted_money_in(cx, invoice, posting_of(cx, &record), Some(keyed), doubt)?;
+    let contradicted = match before {
+        None => {
+            invoice.change().slot.adopt_lost_attempt(number);
+            None
+        }
+        // Its only holder has said that it has not charged.
+        Some(AttemptState::Declined) => invoice
+            .payment_of_attempt(number)
+            .cloned()
+            .zip(Some(Doubt::AttemptNotOpen)),
+        Some(_) if may_repeat_news => invoice
+            .unnamed_payment_of(Some(number))
+            .zip(Some(Doubt::MayHaveOtherId)),
+        Some(_) => None,
+    };
+    if invoice.is_second_id_in_question(&charged.reference) {
+        // That question covers any other difference between the two reports.
+    } else if let Some((payment, doubt)) =
+        contradicted.or(invoice.payment_contradicted_by(number, &charged))
+    {
+        question_payment(cx, invoice, payment, doubt);
+    } else if invoice
+        .attempt(number)
+        .is_some_and(|own| own.was_permitted_to(keyed.token))
+    {
+        // An operator may have struck this id, so that the report has recorded nothing.
+        contradict_person(cx, invoice, number);
     }
-
-    /// Returns the id under which to record a payment of attempt `number`. That is the id of an own
-    /// attempt's first payment, unless both reports have named different ids of the provider.
-    ///
-    /// For example, the holder reports 80 without an id, and a look-up reports `pay_7`. The
-    /// customer has paid 80, and not 160.
-    pub(crate) fn id_of_own_payment(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        number: AttemptNumber,
-        reported: Reference,
-    ) -> Reference {
-        if let Some(recorded) = invoice.recorded_id_of(&reported) {
-            return recorded.clone();
-        }
-        let own = invoice.attempt(number).and_then(Attempt::own);
-        let (Some(own), Some(first)) = (own, invoice.payment_of_attempt(number).cloned()) else {
-            return reported;
-        };
-        let derived = derived_id(&self.own_key(invoice, number));
-        if reported == derived {
-            return first;
-        }
-        if first != derived || own.alias.is_some() {
-            return reported;
-        }
-        let alias = PaymentAlias {
-            recorded_id: derived,
-            provider_id: reported,
-        };
-        invoice.change().slot.set_alias(number, alias);
-        self.audit_named_payment(invoice, &first);
-        first
+    if is_new {
+        doubt_twin_of_returned(cx, invoice, &charged.reference, at);
     }
+    Ok(())
+}
 
-    /// Puts the invoice into REVIEW until an operator has answered about this entry, unless the
-    /// ledger asks about it already.
-    pub(super) fn question_payment(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        entry: Reference,
-        doubt: Doubt,
-    ) {
-        if !invoice.account().doubts(&entry) {
-            let doubt = self.stored_doubt(doubt);
-            self.change_money(
-                invoice,
-                MoneyChangeCause::Contradiction,
-                |ledger, invoice| {
-                    ledger.append_fact(invoice, FactKind::Doubted { entry, doubt });
-                },
-            );
-        }
+/// Whether the sender's permission is older than the attempt with its key. A restore has then
+/// lost the sender's attempt, and the ledger has used the number again.
+fn is_from_lost_log(cx: &Context, invoice: &Invoice, finish: &FinishOwnCharge) -> bool {
+    let attempt = invoice.attempt(finish.key.number);
+    cx.scalars.now < cx.scalars.old_keys_until
+        && finish.token != FencingToken::NONE
+        && attempt.is_some_and(|attempt| finish.token < attempt.first_token())
+}
+
+/// Records a payment that no known attempt has made. Its derived id includes the token, because
+/// the key alone names the other attempt's payment.
+fn record_lost_payment(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    finish: &FinishOwnCharge,
+    payment: &OwnPayment,
+) -> Result<(), Rejection> {
+    let derived = || usable_id(&format!("{}.{}", finish.key, finish.token));
+    let id = payment.id.clone().unwrap_or_else(derived);
+    let mut record = RecordEntry::new(&invoice.id, &id, EntryKind::Payment);
+    record.amount = payment.amount;
+    record.currency = payment.currency;
+    record_money_in(cx, invoice, posting_of(cx, &record), None)?;
+    Ok(())
+}
+
+/// Returns the id under which to record a payment of attempt `number`. That is the id of an own
+/// attempt's first payment, unless both reports have named different ids of the provider.
+///
+/// For example, the holder reports 80 without an id, and a look-up reports `pay_7`. The
+/// customer has paid 80, and not 160.
+pub(crate) fn id_of_own_payment(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    number: AttemptNumber,
+    reported: Reference,
+) -> Reference {
+    if let Some(recorded) = invoice.recorded_id_of(&reported) {
+        return recorded.clone();
+    }
+    let own = invoice.attempt(number).and_then(Attempt::own);
+    let (Some(own), Some(first)) = (own, invoice.payment_of_attempt(number).cloned()) else {
+        return reported;
+    };
+    let derived = derived_id(&own_key(cx, invoice, number));
+    if reported == derived {
+        return first;
+    }
+    if first != derived || own.alias.is_some() {
+        return reported;
+    }
+    let alias = PaymentAlias {
+        recorded_id: derived,
+        provider_id: reported,
+    };
+    invoice.change().slot.set_alias(number, alias);
+    audit_named_payment(cx, invoice, &first);
+    first
+}
+
+/// Puts the invoice into REVIEW until an operator has answered about this entry, unless the
+/// ledger asks about it already.
+pub(super) fn question_payment(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    entry: Reference,
+    doubt: Doubt,
+) {
+    if !invoice.account().doubts(&entry) {
+        let doubt = stored_doubt(cx, doubt);
+        change_money(
+            cx,
+            invoice,
+            MoneyChangeCause::Contradiction,
+            |cx, invoice| {
+                append_fact(cx, invoice, FactKind::Doubted { entry, doubt });
+            },
+        );
     }
 }
 

@@ -45,7 +45,7 @@ impl<'a> Begin<'a> {
     }
 
     /// Returns the token of the lease that the caller has acquired before, or NONE.
-    pub(crate) fn token(&self) -> FencingToken {
+    pub(super) fn token(&self) -> FencingToken {
         match self.lease {
             OwnLease::New { .. } => FencingToken::NONE,
             OwnLease::Held(token) => *token,

@@ -2,11 +2,16 @@
 //! recorded one. See docs/internals/own-invoices.md.
 
 use super::request::Begin;
+use super::state::{own_refusal, own_state};
 use crate::command::{StateDebt, SubmitInvoice};
 use crate::debt::Owner;
 use crate::ids::{FencingToken, InvoiceId, Priority};
 use crate::journal::Origin;
 use crate::ledger::Ledger;
+use crate::ledger::legacy::own_branches::{former_way_to_correct, refuse_without_state};
+use crate::ledger::legacy::own_flags::convert_for_version;
+use crate::ledger::money::debts::{apply_statement, store_correction};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::own_charge::{OwnChargeState, OwnDebt};
@@ -15,139 +20,137 @@ use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
 use crate::rule;
 
-impl Ledger {
-    /// Stores a new version, which must not be outdated, and corrects the debt if that is possible now.
-    pub(super) fn raise_version(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        debt: &OwnDebt,
-        number: u64,
-    ) {
-        if invoice.highest_version() == Some(number) {
-            return;
-        }
-        self.convert_for_version(invoice, debt);
-        let next_debt = Some(debt.clone());
-        let known = invoice.extension.version.as_deref();
-        let is_accepted =
-            known.is_some_and(|known| known.is_accepted && known.next_debt == next_debt);
-        invoice.change().extension.version = Some(Box::new(OwnVersion {
-            number,
-            next_debt,
-            is_accepted,
-        }));
-        self.follow_version(invoice);
+/// Stores a new version, which must not be outdated, and corrects the debt if that is possible now.
+pub(super) fn raise_version(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    debt: &OwnDebt,
+    number: u64,
+) {
+    if invoice.highest_version() == Some(number) {
+        return;
     }
+    convert_for_version(cx, invoice, debt);
+    let next_debt = Some(debt.clone());
+    let known = invoice.extension.version.as_deref();
+    let is_accepted = known.is_some_and(|known| known.is_accepted && known.next_debt == next_debt);
+    invoice.change().extension.version = Some(Box::new(OwnVersion {
+        number,
+        next_debt,
+        is_accepted,
+    }));
+    follow_version(cx, invoice);
+}
 
+impl Ledger {
     /// Follows the versions of the invoices that the current command has changed. An operator's
     /// answer, for example, can end the attempt for which a correction has waited.
-    pub(in crate::ledger) fn follow_versions(&mut self) {
+    pub(crate) fn follow_versions(&mut self) {
         let waits = |id: &&InvoiceId| self.invoice(id).and_then(Invoice::next_debt).is_some();
-        let changed = self.context.changed_debts.iter();
+        let changed = self.work.changed_debts.iter();
         let waiting: Vec<InvoiceId> = changed.filter(waits).cloned().collect();
         for id in waiting {
-            self.with_existing_invoice(&id, Self::follow_version);
+            self.with_existing_invoice(&id, follow_version);
         }
     }
+}
 
-    /// Records the debt of the highest version. Another total counts at once. Another customer or
-    /// currency counts only on an open invoice whose money neither is recorded nor may run.
-    ///
-    /// For example, a fee raises 49 to 54 while a debit of 49 is pending. If the debit fails, 54 are
-    /// due. If it succeeds, the invoice is paid, and a person decides about the 5.
-    pub(super) fn follow_version(&mut self, invoice: &mut InvoiceHandle) {
-        let Some(next) = invoice.next_debt().cloned() else {
-            return;
-        };
-        if invoice.has_one_sum() {
-            self.count_total(invoice);
-        }
-        if Some(&next) == invoice.debt().as_ref() || self.restate(invoice, &next) {
-            invoice.end_next_debt();
-        }
+/// Records the debt of the highest version. Another total counts at once. Another customer or
+/// currency counts only on an open invoice whose money neither is recorded nor may run.
+///
+/// For example, a fee raises 49 to 54 while a debit of 49 is pending. If the debit fails, 54 are
+/// due. If it succeeds, the invoice is paid, and a person decides about the 5.
+pub(super) fn follow_version(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    let Some(next) = invoice.next_debt().cloned() else {
+        return;
+    };
+    if invoice.has_one_sum() {
+        count_total(cx, invoice);
     }
+    if Some(&next) == invoice.debt().as_ref() || restate(cx, invoice, &next) {
+        invoice.end_next_debt();
+    }
+}
 
-    /// Lets the total of the highest version count, unless the journal is full.
-    fn count_total(&mut self, invoice: &mut InvoiceHandle) {
-        let Some((submit, recorded)) = invoice.next_total().zip(invoice.submission.clone()) else {
-            return;
-        };
-        let origin = std::mem::replace(&mut self.context.origin, Origin::Ledger);
-        if self.store_correction(invoice, &recorded, &submit).is_ok() {
-            invoice.change().extension.open_amount_at = None;
-        }
-        self.context.origin = origin;
+/// Lets the total of the highest version count, unless the journal is full.
+fn count_total(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    let Some((submit, recorded)) = invoice.next_total().zip(invoice.submission.clone()) else {
+        return;
+    };
+    let origin = std::mem::replace(&mut cx.origin, Origin::Ledger);
+    if store_correction(cx, invoice, &recorded, &submit).is_ok() {
+        invoice.change().extension.open_amount_at = None;
     }
+    cx.origin = origin;
+}
 
-    /// Replaces the whole debt of an open invoice, and returns whether its money has allowed that.
-    fn restate(&mut self, invoice: &mut InvoiceHandle, next: &OwnDebt) -> bool {
-        let Some((recorded, stated)) = invoice.debt().zip(invoice.stated()) else {
-            return false;
-        };
-        // If a person has dealt with that version, it may be billed under another id.
-        if !invoice.is_open() || invoice.may_be_charged() || invoice.is_version_accepted() {
-            return false;
-        }
-        let submit = submission_of(&invoice.id, next, Priority::default());
-        let mut correction = StateDebt::new(submit, Owner::Api);
-        correction.replaces_revision = stated.revision;
-        correction.former_customer = Some(recorded.customer);
-        let is_restated = self.apply_statement(invoice, &correction).is_ok();
-        if is_restated {
-            invoice.change().extension.open_amount_at = None;
-        }
-        is_restated
+/// Replaces the whole debt of an open invoice, and returns whether its money has allowed that.
+fn restate(cx: &mut Context, invoice: &mut InvoiceHandle, next: &OwnDebt) -> bool {
+    let Some((recorded, stated)) = invoice.debt().zip(invoice.stated()) else {
+        return false;
+    };
+    // If a person has dealt with that version, it may be billed under another id.
+    if !invoice.is_open() || invoice.may_be_charged() || invoice.is_version_accepted() {
+        return false;
     }
+    let submit = submission_of(&invoice.id, next, Priority::default());
+    let mut correction = StateDebt::new(submit, Owner::Api);
+    correction.replaces_revision = stated.revision;
+    correction.former_customer = Some(recorded.customer);
+    let is_restated = apply_statement(cx, invoice, &correction).is_ok();
+    if is_restated {
+        invoice.change().extension.open_amount_at = None;
+    }
+    is_restated
+}
 
-    /// Returns why a caller with a lower version than `version` gets no permission. A payment or an
-    /// open attempt says more than the version does.
-    pub(super) fn outdated_state(&self, invoice: &Invoice, version: u64) -> OwnChargeState {
-        match self.own_refusal(invoice, FencingToken::NONE, false) {
-            Some(
-                state @ (OwnChargeState::Paid { .. }
-                | OwnChargeState::Cancelled
-                | OwnChargeState::Pending { .. }
-                | OwnChargeState::OutcomeUnknown { .. }),
-            ) => state,
-            _ => OwnChargeState::Outdated { version },
-        }
+/// Returns why a caller with a lower version than `version` gets no permission. A payment or an
+/// open attempt says more than the version does.
+pub(super) fn outdated_state(cx: &Context, invoice: &Invoice, version: u64) -> OwnChargeState {
+    match own_refusal(cx, invoice, FencingToken::NONE, false) {
+        Some(
+            state @ (OwnChargeState::Paid { .. }
+            | OwnChargeState::Cancelled
+            | OwnChargeState::Pending { .. }
+            | OwnChargeState::OutcomeUnknown { .. }),
+        ) => state,
+        _ => OwnChargeState::Outdated { version },
     }
+}
 
-    /// Returns the refusal of a Begin whose debt differs from `expected`, with the way to correct it.
-    /// It has the invoice's state, so that the error hides no payment and no key.
-    pub(super) fn other_debt_state(
-        &self,
-        invoice: &Invoice,
-        expected: &OwnDebt,
-        stated: &OwnDebt,
-    ) -> Result<OwnChargeState, Rejection> {
-        let (field, recorded) = if expected.total != stated.total {
-            ("total_minor", expected.total.to_string())
-        } else if expected.currency != stated.currency {
-            ("currency", expected.currency.to_string())
-        } else {
-            ("customer_id", expected.customer.to_string())
-        };
-        let way = self
-            .former_way_to_correct(invoice, field)
-            .unwrap_or_else(|| way_to_correct(invoice, field));
-        let mut bound = format!("{recorded}, as recorded for invoice {}. {way}", invoice.id);
-        self.refuse_without_state(field, &bound)?;
-        let state = self.own_state(invoice, false);
-        match &state {
-            OwnChargeState::Paid {
-                payment: Some(payment),
-            } => bound += &format!(". Its payment is {payment}"),
-            OwnChargeState::Pending { .. } | OwnChargeState::OutcomeUnknown { .. } => {
-                bound += &format!(". Note that {state}");
-            }
-            _ => {}
+/// Returns the refusal of a Begin whose debt differs from `expected`, with the way to correct it.
+/// It has the invoice's state, so that the error hides no payment and no key.
+pub(super) fn other_debt_state(
+    cx: &Context,
+    invoice: &Invoice,
+    expected: &OwnDebt,
+    stated: &OwnDebt,
+) -> Result<OwnChargeState, Rejection> {
+    let (field, recorded) = if expected.total != stated.total {
+        ("total_minor", expected.total.to_string())
+    } else if expected.currency != stated.currency {
+        ("currency", expected.currency.to_string())
+    } else {
+        ("customer_id", expected.customer.to_string())
+    };
+    let way =
+        former_way_to_correct(cx, invoice, field).unwrap_or_else(|| way_to_correct(invoice, field));
+    let mut bound = format!("{recorded}, as recorded for invoice {}. {way}", invoice.id);
+    refuse_without_state(cx, field, &bound)?;
+    let state = own_state(cx, invoice, false);
+    match &state {
+        OwnChargeState::Paid {
+            payment: Some(payment),
+        } => bound += &format!(". Its payment is {payment}"),
+        OwnChargeState::Pending { .. } | OwnChargeState::OutcomeUnknown { .. } => {
+            bound += &format!(". Note that {state}");
         }
-        Ok(OwnChargeState::OtherDebt {
-            why: invalid(field, bound),
-            state: Box::new(invoice.with_total(state)),
-        })
+        _ => {}
     }
+    Ok(OwnChargeState::OtherDebt {
+        why: invalid(field, bound),
+        state: Box::new(invoice.with_total(state)),
+    })
 }
 
 /// Tells the caller of a refused Begin how to correct this field of the debt.
@@ -232,7 +235,7 @@ impl Invoice {
     }
 
     /// Returns the highest version that a Begin has stated.
-    pub(crate) fn highest_version(&self) -> Option<u64> {
+    pub(super) fn highest_version(&self) -> Option<u64> {
         self.extension.version.as_ref().map(|known| known.number)
     }
 

@@ -4,120 +4,120 @@ use std::collections::BTreeSet;
 
 use billing_leases::Attempt;
 
+use super::look_up::in_flight_until_wall;
+use super::state::own_key;
 use crate::entry::EntryKind;
 use crate::ids::Reference;
 use crate::journal::Doubt;
-use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::state::Invoice;
 use crate::own_charge::{
     DoubtedPaymentView, LostPaymentView, OwnAttempt, OwnAttemptView, OwnChargeView,
     PendingPaymentView,
 };
 
-impl Ledger {
-    /// Returns what clients see of the invoice's own charges, or None if it has none.
-    pub(crate) fn own_charge_view(&self, invoice: &Invoice) -> Option<OwnChargeView> {
-        // A debt that was stated without a Begin has none yet, but people must see the refusals.
-        let is_refused = invoice.waits_for_order() && invoice.refused_begins().is_some();
-        if !invoice.has_own_charges() && !is_refused {
-            return None;
-        }
-        let attempts = invoice
-            .slot
-            .attempts()
-            .iter()
-            .filter(|attempt| attempt.own().is_some());
-        let open = attempts.clone().find(|attempt| attempt.is_unresolved());
-        let newest = open.or(attempts.clone().next_back());
-        let own = newest.and_then(Attempt::own);
-        let paid = attempts.clone().rev().find_map(|attempt| {
-            attempt
-                .own()
-                .zip(invoice.payment_of_attempt(attempt.number))
-        });
-        let mut view = OwnChargeView::new(own.map(OwnAttempt::holder_names).unwrap_or_default());
-        view.has_keys = own.is_some_and(|own| own.continued_until.is_some());
-        view.payment_id = paid.and_then(|(own, payment)| own.provider_id_of(payment).cloned());
-        view.running_holders = open.map(Attempt::running_holder_names).unwrap_or_default();
-        view.holders_ended = open.is_some_and(Attempt::have_holders_ended);
-        view.has_look_up = newest.is_some_and(Attempt::has_look_up);
-        view.sends_reference = newest.is_some_and(Attempt::sends_reference);
-        view.in_flight_until = open.map(|attempt| self.in_flight_until_wall(attempt));
-        view.attempts = attempts
-            .map(|attempt| self.attempt_view(invoice, attempt))
-            .collect();
-        view.pending = self.pending_views(invoice);
-        view.lost = self.lost_views(invoice);
-        view.doubted = invoice.doubted_views();
-        view.next_debt = invoice.next_debt().cloned();
-        if invoice.has_one_sum() {
-            view.sum = invoice.account().sums.own;
-            let is_asked = invoice.asks_about_version() || invoice.is_open();
-            view.next_debt.take_if(|_| !is_asked);
-        }
-        view.refused_begins = invoice.refused_begins().cloned();
-        view.questions = invoice.question_views();
-        let joined = invoice.joined_payments().into_iter();
-        view.joined = joined
-            .map(|(second, kept)| (second.clone(), kept.clone()))
-            .collect();
-        view.unrecorded = invoice.unrecorded_news();
-        if self.has(Addition::LaterNews) {
-            invoice.show_dates(&mut view);
-        }
-        Some(view)
+/// Returns what clients see of the invoice's own charges, or None if it has none.
+pub(crate) fn own_charge_view(cx: &Context, invoice: &Invoice) -> Option<OwnChargeView> {
+    // A debt that was stated without a Begin has none yet, but people must see the refusals.
+    let is_refused = invoice.waits_for_order() && invoice.refused_begins().is_some();
+    if !invoice.has_own_charges() && !is_refused {
+        return None;
     }
+    let attempts = invoice
+        .slot
+        .attempts()
+        .iter()
+        .filter(|attempt| attempt.own().is_some());
+    let open = attempts.clone().find(|attempt| attempt.is_unresolved());
+    let newest = open.or(attempts.clone().next_back());
+    let own = newest.and_then(Attempt::own);
+    let paid = attempts.clone().rev().find_map(|attempt| {
+        attempt
+            .own()
+            .zip(invoice.payment_of_attempt(attempt.number))
+    });
+    let mut view = OwnChargeView::new(own.map(OwnAttempt::holder_names).unwrap_or_default());
+    view.has_keys = own.is_some_and(|own| own.continued_until.is_some());
+    view.payment_id = paid.and_then(|(own, payment)| own.provider_id_of(payment).cloned());
+    view.running_holders = open.map(Attempt::running_holder_names).unwrap_or_default();
+    view.holders_ended = open.is_some_and(Attempt::have_holders_ended);
+    view.has_look_up = newest.is_some_and(Attempt::has_look_up);
+    view.sends_reference = newest.is_some_and(Attempt::sends_reference);
+    view.in_flight_until = open.map(|attempt| in_flight_until_wall(cx, attempt));
+    view.attempts = attempts
+        .map(|attempt| attempt_view(cx, invoice, attempt))
+        .collect();
+    view.pending = pending_views(cx, invoice);
+    view.lost = lost_views(cx, invoice);
+    view.doubted = invoice.doubted_views();
+    view.next_debt = invoice.next_debt().cloned();
+    if invoice.has_one_sum() {
+        view.sum = invoice.account().sums.own;
+        let is_asked = invoice.asks_about_version() || invoice.is_open();
+        view.next_debt.take_if(|_| !is_asked);
+    }
+    view.refused_begins = invoice.refused_begins().cloned();
+    view.questions = invoice.question_views();
+    let joined = invoice.joined_payments().into_iter();
+    view.joined = joined
+        .map(|(second, kept)| (second.clone(), kept.clone()))
+        .collect();
+    view.unrecorded = invoice.unrecorded_news();
+    if cx.has(Addition::LaterNews) {
+        invoice.show_dates(&mut view);
+    }
+    Some(view)
+}
 
-    fn attempt_view(&self, invoice: &Invoice, attempt: &Attempt) -> OwnAttemptView {
-        let number = Some(attempt.number);
-        let pending = invoice
-            .pending_payments()
-            .filter(|(payment, _)| payment.attempt == number)
-            .map(|(payment, _)| &payment.id);
-        let paid = invoice
-            .payment_of_attempt(attempt.number)
-            .filter(|_| invoice.unnamed_payment_of(number).is_none())
-            .map(|entry| invoice.provider_id_of(entry));
-        let payments: Vec<Reference> = paid.into_iter().chain(pending).cloned().collect();
-        OwnAttemptView::new(
-            self.own_key(invoice, attempt.number),
-            attempt.began_at(),
-            payments,
-        )
-    }
+fn attempt_view(cx: &Context, invoice: &Invoice, attempt: &Attempt) -> OwnAttemptView {
+    let number = Some(attempt.number);
+    let pending = invoice
+        .pending_payments()
+        .filter(|(payment, _)| payment.attempt == number)
+        .map(|(payment, _)| &payment.id);
+    let paid = invoice
+        .payment_of_attempt(attempt.number)
+        .filter(|_| invoice.unnamed_payment_of(number).is_none())
+        .map(|entry| invoice.provider_id_of(entry));
+    let payments: Vec<Reference> = paid.into_iter().chain(pending).cloned().collect();
+    OwnAttemptView::new(
+        own_key(cx, invoice, attempt.number),
+        attempt.began_at(),
+        payments,
+    )
+}
 
-    fn pending_views(&self, invoice: &Invoice) -> Vec<PendingPaymentView> {
-        let payments = invoice.pending_payments();
-        payments
-            .map(|(payment, pending)| {
-                let mut view = PendingPaymentView::new(payment.id.clone(), pending.since);
-                view.key = payment.attempt.map(|number| self.own_key(invoice, number));
-                view.expected_at = pending.expected_at;
-                view.is_again = pending.is_again;
-                view.is_unclear = pending.is_unclear;
-                view.dated = payment.dated;
-                view
-            })
-            .collect()
-    }
+fn pending_views(cx: &Context, invoice: &Invoice) -> Vec<PendingPaymentView> {
+    let payments = invoice.pending_payments();
+    payments
+        .map(|(payment, pending)| {
+            let mut view = PendingPaymentView::new(payment.id.clone(), pending.since);
+            view.key = payment.attempt.map(|number| own_key(cx, invoice, number));
+            view.expected_at = pending.expected_at;
+            view.is_again = pending.is_again;
+            view.is_unclear = pending.is_unclear;
+            view.dated = payment.dated;
+            view
+        })
+        .collect()
+}
 
-    fn lost_views(&self, invoice: &Invoice) -> Vec<LostPaymentView> {
-        let payments = invoice.tracked_payments().iter();
-        payments
-            .filter(|payment| payment.pending.is_none())
-            .filter(|payment| !invoice.holds(&invoice.entry_of(&payment.id)))
-            .filter(|payment| {
-                payment.failure.is_some() || invoice.is_returned(&invoice.entry_of(&payment.id))
-            })
-            .map(|payment| {
-                LostPaymentView::new(
-                    payment.id.clone(),
-                    payment.attempt.map(|number| self.own_key(invoice, number)),
-                )
-            })
-            .collect()
-    }
+fn lost_views(cx: &Context, invoice: &Invoice) -> Vec<LostPaymentView> {
+    let payments = invoice.tracked_payments().iter();
+    payments
+        .filter(|payment| payment.pending.is_none())
+        .filter(|payment| !invoice.holds(&invoice.entry_of(&payment.id)))
+        .filter(|payment| {
+            payment.failure.is_some() || invoice.is_returned(&invoice.entry_of(&payment.id))
+        })
+        .map(|payment| {
+            LostPaymentView::new(
+                payment.id.clone(),
+                payment.attempt.map(|number| own_key(cx, invoice, number)),
+            )
+        })
+        .collect()
 }
 
 impl Invoice {

@@ -5,12 +5,17 @@ use std::sync::Arc;
 
 use billing_account::{Account, Line, Question};
 
+use super::finish::await_next_call;
 use crate::command::RequeueInvoice;
 use crate::entry::EntryKind;
 use crate::ids::{AmountMinor, Evidence, Reference};
 use crate::journal::{Fact, FactKind, Origin, Waiver};
 use crate::ledger::Ledger;
-use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::money::decisions::requeue_invoice;
+use crate::ledger::money::status::{
+    MoneyChangeCause, append_fact, append_from, change_money, new_fact,
+};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::money::Money;
@@ -35,154 +40,154 @@ enum LastReport {
     Confirmed,
 }
 
-impl Ledger {
-    /// Records what the invoice's cancellation gives up: all that is open.
-    pub(crate) fn give_up_with_cancellation(&mut self, invoice: &mut InvoiceHandle) {
-        if !self.context.act.may_be_repeat
-            && let Some(account) = invoice.account_lacking_waiver()
-        {
-            // While a refund is in question, the merchant gives up only the least open sum.
-            let unclear = account.purposes.most.total() - account.purposes.least.total();
-            let open = account.sums.uncollected() + account.balance.gap;
-            let amount = open.saturating_sub(unclear).cast_signed();
-            self.append_from(Origin::Ledger, invoice, waiver(&account, amount, None));
-        }
+/// Records what the invoice's cancellation gives up: all that is open.
+pub(crate) fn give_up_with_cancellation(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    if !cx.act.may_be_repeat
+        && let Some(account) = invoice.account_lacking_waiver()
+    {
+        // While a refund is in question, the merchant gives up only the least open sum.
+        let unclear = account.purposes.most.total() - account.purposes.least.total();
+        let open = account.sums.uncollected() + account.balance.gap;
+        let amount = open.saturating_sub(unclear).cast_signed();
+        append_from(cx, Origin::Ledger, invoice, waiver(&account, amount, None));
     }
+}
 
-    /// Gives up the open sum of a PAID or CANCELLED invoice, and refuses another amount. A repeat
-    /// changes nothing.
-    pub(crate) fn give_up(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        amount: AmountMinor,
-    ) -> Result<Reply, Rejection> {
-        let account = invoice.account();
-        let open = account.sums.uncollected();
-        let newest = account.book.standing_waivers().last();
-        if open == 0 && newest.is_some_and(|line| line.waiver.amount == amount.get().cast_signed())
-        {
-            return invoice.status_reply();
-        }
-        if open == 0 || !invoice.is_settled() {
-            let bound = "that of a paid or cancelled own invoice with an open sum";
-            return Err(invalid("invoice_id", bound));
-        }
-        if amount.get() != open {
-            return Err(invalid("amount_minor", format!("{open}, which is open")));
-        }
-        self.give_up_open_sum(invoice)?;
-        invoice.status_reply()
+/// Gives up the open sum of a PAID or CANCELLED invoice, and refuses another amount. A repeat
+/// changes nothing.
+pub(crate) fn give_up(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    amount: AmountMinor,
+) -> Result<Reply, Rejection> {
+    let account = invoice.account();
+    let open = account.sums.uncollected();
+    let newest = account.book.standing_waivers().last();
+    if open == 0 && newest.is_some_and(|line| line.waiver.amount == amount.get().cast_signed()) {
+        return invoice.status_reply();
     }
-
-    /// Gives up the open sum of a PAID or CANCELLED invoice. Changes nothing without one.
-    pub(crate) fn give_up_open_sum(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-    ) -> Result<(), Rejection> {
-        let account = invoice.account();
-        let open = account.sums.uncollected();
-        if open > 0 && invoice.is_settled() {
-            invoice.check_room()?;
-            self.waive(invoice, &account, open.cast_signed(), None);
-        }
-        Ok(())
+    if open == 0 || !invoice.is_settled() {
+        let bound = "that of a paid or cancelled own invoice with an open sum";
+        return Err(invalid("invoice_id", bound));
     }
+    if amount.get() != open {
+        return Err(invalid("amount_minor", format!("{open}, which is open")));
+    }
+    give_up_open_sum(cx, invoice)?;
+    invoice.status_reply()
+}
 
-    /// Makes `amount` due on a PAID or CANCELLED invoice. Whatever else a requeue would make due is
-    /// given up. A repeat changes nothing.
-    ///
-    /// For example, an invoice of 80 is cancelled with 61 paid, and a bank returns the 61. Reopening it
-    /// for 61 leaves the other 19 given up.
-    pub(crate) fn reopen(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        amount: AmountMinor,
-        reason: Option<Evidence>,
-    ) -> Result<Reply, Rejection> {
-        if invoice.has_own_charges() && invoice.is_open() && invoice.balance().due == amount.get() {
-            return invoice.status_reply();
+/// Gives up the open sum of a PAID or CANCELLED invoice. Changes nothing without one.
+pub(crate) fn give_up_open_sum(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+) -> Result<(), Rejection> {
+    let account = invoice.account();
+    let open = account.sums.uncollected();
+    if open > 0 && invoice.is_settled() {
+        invoice.check_room()?;
+        waive(cx, invoice, &account, open.cast_signed(), None);
+    }
+    Ok(())
+}
+
+/// Makes `amount` due on a PAID or CANCELLED invoice. Whatever else a requeue would make due is
+/// given up. A repeat changes nothing.
+///
+/// For example, an invoice of 80 is cancelled with 61 paid, and a bank returns the 61. Reopening it
+/// for 61 leaves the other 19 given up.
+pub(crate) fn reopen(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    amount: AmountMinor,
+    reason: Option<Evidence>,
+) -> Result<Reply, Rejection> {
+    if invoice.has_own_charges() && invoice.is_open() && invoice.balance().due == amount.get() {
+        return invoice.status_reply();
+    }
+    if !invoice.has_own_charges() || !invoice.is_settled() {
+        let bound = "that of a paid or cancelled invoice which its application charges itself";
+        return Err(invalid("invoice_id", bound));
+    }
+    let reopened = invoice.account_after([new_fact(cx, invoice, FactKind::Requeued)]);
+    let most = reopened.balance.due;
+    let Some(rest) = most.checked_sub(amount.get()) else {
+        let bound = format!("at most {most}, which is unpaid");
+        return Err(invalid("amount_minor", bound));
+    };
+    let id = invoice.id.clone();
+    requeue_invoice(
+        cx,
+        invoice,
+        &RequeueInvoice {
+            invoice: id,
+            reason,
+        },
+    )?;
+    if rest > 0 {
+        waive(cx, invoice, &reopened, rest.cast_signed(), None);
+    }
+    await_next_call(cx, invoice);
+    invoice.status_reply()
+}
+
+/// Takes an operator's "charged" for a payment that counts already. A command that may be a
+/// repeat keeps money only if the act is confirmed or has a version.
+pub(crate) fn confirm_own_payment(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    account: &Account,
+    payment: &Line,
+) -> Result<(), Rejection> {
+    let id = payment.id();
+    let last_report = invoice.last_report_of(id);
+    let is_deliberate = cx.act.confirmed || cx.act.has_version;
+    match invoice.confirmation_of(account, payment, last_report) {
+        Confirmation::Keep(_) if last_report.is_some() && !is_deliberate => {
+            let bound = "set: this payment is confirmed already, and a second confirmation \
+                         keeps the money that is too much";
+            return Err(invalid("confirmed", bound));
         }
-        if !invoice.has_own_charges() || !invoice.is_settled() {
-            let bound = "that of a paid or cancelled invoice which its application charges itself";
-            return Err(invalid("invoice_id", bound));
+        Confirmation::Keep(kept) => {
+            // A hidden part of the waivers would otherwise replace the money that the merchant
+            // keeps.
+            let shown = account.sums.own.map_or(0, |own| own.given_up);
+            let hidden = (account.book.waived() - shown).max(0);
+            waive(cx, invoice, account, -kept.cast_signed() - hidden, Some(id));
         }
-        let reopened = invoice.account_after([self.fact(invoice, FactKind::Requeued)]);
-        let most = reopened.balance.due;
-        let Some(rest) = most.checked_sub(amount.get()) else {
-            let bound = format!("at most {most}, which is unpaid");
-            return Err(invalid("amount_minor", bound));
+        Confirmation::GiveUp(open) => waive(cx, invoice, account, open.cast_signed(), None),
+        Confirmation::EndQuestion => {
+            change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
+                append_fact(cx, invoice, FactKind::Confirmed { entry: id.clone() });
+            });
+        }
+        Confirmation::Nothing => {}
+    }
+    Ok(())
+}
+
+/// Records and audits a person's waiver.
+fn waive(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    account: &Account,
+    amount: i64,
+    kept: Option<&Reference>,
+) {
+    if let Some(currency) = invoice.currency() {
+        let money = Money::new(amount.unsigned_abs(), currency);
+        let words = match kept {
+            Some(payment) => format!("a person has kept {money} of {payment}"),
+            None => format!("a person has given up {money}"),
         };
-        let id = invoice.id.clone();
-        self.requeue(
-            invoice,
-            &RequeueInvoice {
-                invoice: id,
-                reason,
-            },
-        )?;
-        if rest > 0 {
-            self.waive(invoice, &reopened, rest.cast_signed(), None);
-        }
-        self.await_next_call(invoice);
-        invoice.status_reply()
+        cx.audit_decision(&invoice.id, &words);
     }
+    change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
+        append_fact(cx, invoice, waiver(account, amount, kept));
+    });
+}
 
-    /// Takes an operator's "charged" for a payment that counts already. A command that may be a
-    /// repeat keeps money only if the act is confirmed or has a version.
-    pub(crate) fn confirm_own_payment(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        account: &Account,
-        payment: &Line,
-    ) -> Result<(), Rejection> {
-        let id = payment.id();
-        let last_report = invoice.last_report_of(id);
-        let is_deliberate = self.context.act.confirmed || self.context.act.has_version;
-        match invoice.confirmation_of(account, payment, last_report) {
-            Confirmation::Keep(_) if last_report.is_some() && !is_deliberate => {
-                let bound = "set: this payment is confirmed already, and a second confirmation \
-                             keeps the money that is too much";
-                return Err(invalid("confirmed", bound));
-            }
-            Confirmation::Keep(kept) => {
-                // A hidden part of the waivers would otherwise replace the money that the merchant
-                // keeps.
-                let shown = account.sums.own.map_or(0, |own| own.given_up);
-                let hidden = (account.book.waived() - shown).max(0);
-                self.waive(invoice, account, -kept.cast_signed() - hidden, Some(id));
-            }
-            Confirmation::GiveUp(open) => self.waive(invoice, account, open.cast_signed(), None),
-            Confirmation::EndQuestion => {
-                self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
-                    ledger.append_fact(invoice, FactKind::Confirmed { entry: id.clone() });
-                });
-            }
-            Confirmation::Nothing => {}
-        }
-        Ok(())
-    }
-
-    /// Records and audits a person's waiver.
-    fn waive(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        account: &Account,
-        amount: i64,
-        kept: Option<&Reference>,
-    ) {
-        if let Some(currency) = invoice.currency() {
-            let money = Money::new(amount.unsigned_abs(), currency);
-            let words = match kept {
-                Some(payment) => format!("a person has kept {money} of {payment}"),
-                None => format!("a person has given up {money}"),
-            };
-            self.audit_decision(&invoice.id, &words);
-        }
-        self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
-            ledger.append_fact(invoice, waiver(account, amount, kept));
-        });
-    }
-
+impl Ledger {
     /// Returns what the application may refund without a person. It is 0 during any question, open
     /// dispute or running payment, and if the excess consists only of typed transfers, which may be slips.
     pub(super) fn sum_to_refund(&self, invoice: &Invoice) -> u64 {

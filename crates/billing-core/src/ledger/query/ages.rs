@@ -2,6 +2,7 @@
 
 use billing_leases::Attempt;
 
+use super::reads::scan;
 use crate::ids::{FencingToken, InvoiceId, WallTime};
 use crate::ledger::Ledger;
 use crate::ledger::record::state::Invoice;
@@ -32,7 +33,7 @@ impl Ledger {
         };
         let page = |since: fn(&Invoice) -> Option<WallTime>| {
             let ids = self.index.listed(status).iter_after(after);
-            self.scan(ids, PAGE_MAX, |id| since(self.invoice(id)?))
+            scan(ids, PAGE_MAX, |id| since(self.invoice(id)?))
         };
         match status {
             InvoiceStatus::Paid | InvoiceStatus::Cancelled => only(None),

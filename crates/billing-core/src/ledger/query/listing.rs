@@ -312,7 +312,7 @@ impl Listing {
     }
 
     /// Whether a search by this key finds the invoice.
-    pub(crate) fn has(&self, key: &SearchKey) -> bool {
+    pub(super) fn has(&self, key: &SearchKey) -> bool {
         match key {
             SearchKey::Customer(customer) => self.customer() == Some(customer),
             SearchKey::Reference(reference) => self.references.contains(reference),

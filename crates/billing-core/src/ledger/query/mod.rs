@@ -18,4 +18,4 @@ mod own_names;
 pub(super) mod period;
 pub(super) mod reads;
 mod report;
-pub(super) mod workload;
+mod workload;

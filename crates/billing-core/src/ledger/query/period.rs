@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::listing::SearchKey;
+use super::reads::scan;
 use crate::day::Day;
 use crate::ids::{InvoiceId, WallTime};
 use crate::ledger::Ledger;
@@ -72,14 +73,14 @@ impl Ledger {
         let select = |id: &InvoiceId| self.movements_of(filter, id);
         let keys = movement_keys(filter);
         if keys.is_empty() {
-            return self.scan(self.ids_after(after), limit, select);
+            return scan(self.ids_after(after), limit, select);
         }
         // One id more than a scan reads, so that the scan sees whether the list goes on.
         let ids: BTreeSet<&InvoiceId> = keys
             .iter()
             .flat_map(|key| self.index.listings.ids_with(key, after).take(PAGE_MAX + 1))
             .collect();
-        self.scan(ids.into_iter(), limit, select)
+        scan(ids.into_iter(), limit, select)
     }
 
     /// Returns the selected movements of one invoice. None: it has none, or is not in memory.

@@ -11,7 +11,12 @@ use crate::ids::{
     LedgerId, ProviderId, Reference, WallTime,
 };
 use crate::ledger::Ledger;
+use crate::ledger::attempt::attempts::open_attempt_view;
+use crate::ledger::collection::reads::collection_view;
+use crate::ledger::lease::holders::lease_view;
 use crate::ledger::legacy::Addition;
+use crate::ledger::legacy::either::money_view;
+use crate::ledger::orders::requests::order_view;
 use crate::ledger::record::index::is_listed;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::{ALL_PROVIDERS, PAGE_MAX};
@@ -20,7 +25,6 @@ use crate::rejection::Rejection;
 use crate::reply::{
     Bill, InvoiceStatus, InvoiceView, LeaseEvents, LeaseView, ObjectToClose, ScanPage,
 };
-use crate::rule;
 
 /// Selects the invoices of a list. An invoice must match every field that is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -98,43 +102,25 @@ impl Ledger {
     /// Returns the cluster time as of the last applied log entry.
     #[must_use]
     pub fn now(&self) -> ClusterTime {
-        self.scalars.now
+        self.cx.scalars.now
     }
 
     /// Returns the wall time of the last applied log entry.
     #[must_use]
     pub fn wall(&self) -> WallTime {
-        self.scalars.wall
-    }
-
-    /// Returns the earliest wall time that may be right. It differs from [`Ledger::wall_latest`]
-    /// only after the leader's clock has jumped, or while the nodes disagree. It decides whether
-    /// something is due, and every new deadline counts from it.
-    pub(crate) fn wall_earliest(&self) -> WallTime {
-        let ahead_ms = self.scalars.wall_jumped_ms.max(0).unsigned_abs();
-        if !rule!(WallJumpNotTrusted) {
-            return self.scalars.wall;
-        }
-        WallTime(self.scalars.wall.0.saturating_sub(ahead_ms))
-    }
-
-    /// Returns the latest wall time that may be right. It decides whether something must stop, such
-    /// as the sending of a key.
-    pub(crate) fn wall_latest(&self) -> WallTime {
-        let behind_ms = self.scalars.wall_jumped_ms.min(0).unsigned_abs();
-        self.scalars.wall.plus(behind_ms)
+        self.cx.scalars.wall
     }
 
     /// Returns the newest fencing token. Every later grant gets a higher one.
     #[must_use]
     pub fn token_last(&self) -> FencingToken {
-        self.scalars.token_last
+        self.cx.scalars.token_last
     }
 
     /// Returns the ledger's id, or None before the bootstrap.
     #[must_use]
     pub fn ledger_id(&self) -> Option<&LedgerId> {
-        self.scalars.ledger_id.as_ref()
+        self.cx.scalars.ledger_id.as_ref()
     }
 
     /// Returns the name by which clients tell this ledger and its restores from all others, such as
@@ -143,7 +129,7 @@ impl Ledger {
     #[must_use]
     pub fn ledger_name(&self) -> Option<String> {
         let id = self.ledger_id()?;
-        Some(match self.extension.drawn_name {
+        Some(match self.cx.extension.drawn_name {
             Some(drawn) => format!("{id}.{drawn:016x}"),
             None => id.to_string(),
         })
@@ -153,26 +139,26 @@ impl Ledger {
     /// propose that release's commands.
     #[must_use]
     pub fn release_in_use(&self) -> u32 {
-        self.release
+        self.cx.release
     }
 
     /// Whether attempts may begin. After a restore, or a bootstrap that may follow earlier charges,
     /// an operator must allow them first.
     #[must_use]
     pub fn charges_allowed(&self) -> bool {
-        self.scalars.charges_allowed
+        self.cx.scalars.charges_allowed
     }
 
     /// Whether an attempt with real money has begun at a provider. Known from release 3 on.
     #[must_use]
     pub fn is_live(&self) -> bool {
-        self.extension.live.is_some()
+        self.cx.extension.live.is_some()
     }
 
     /// Whether an attempt in test mode has begun at a provider. Known from release 3 on.
     #[must_use]
     pub fn has_test_attempts(&self) -> bool {
-        self.extension.tested.is_some()
+        self.cx.extension.tested.is_some()
     }
 
     /// Returns a page of the provider objects that workers must cancel, of one account or of all.
@@ -185,7 +171,7 @@ impl Ledger {
         limit: usize,
     ) -> ScanPage<ObjectToClose> {
         let ids = self.index.closing.iter_after(after).map(|(id, ())| id);
-        self.scan(ids, limit, |id| {
+        scan(ids, limit, |id| {
             let invoice = self.invoice(id)?;
             let object = invoice.object_to_close()?;
             let own = ProviderAccount {
@@ -199,7 +185,7 @@ impl Ledger {
                 .iter()
                 .rfind(|attempt| attempt.terms.is_some());
             let key = IdempotencyKey {
-                ledger: self.scalars.ledger_id.clone()?,
+                ledger: self.cx.scalars.ledger_id.clone()?,
                 number: last.or(invoice.slot.attempts().last())?.number,
                 invoice: invoice.id.clone(),
             };
@@ -212,28 +198,29 @@ impl Ledger {
     /// Returns how long the ledger still grants no lease after a bootstrap or restore, or 0.
     #[must_use]
     pub fn grants_in_ms(&self) -> u64 {
-        self.scalars.now.ms_until(self.scalars.grants_from)
+        self.cx.scalars.now.ms_until(self.cx.scalars.grants_from)
     }
 
     /// Returns how often an unexpected charge has put an invoice into REVIEW since the bootstrap.
     #[must_use]
     pub fn charge_alarms(&self) -> u64 {
-        self.scalars.charge_alarms
+        self.cx.scalars.charge_alarms
     }
 
     /// Returns how many of those alarms were about money in excess. None: the upgrade to release 6
     /// is not finished.
     #[must_use]
     pub fn excess_alarms(&self) -> Option<u64> {
-        self.has(Addition::ExcessAlarms)
-            .then(|| self.extension.excess_alarms.unwrap_or(0))
+        self.cx
+            .has(Addition::ExcessAlarms)
+            .then(|| self.cx.extension.excess_alarms.unwrap_or(0))
     }
 
     /// Returns the paused providers, each with the reason. [`ALL_PROVIDERS`] comes first if all
     /// charges are paused.
     pub fn paused_providers(&self) -> impl Iterator<Item = (&ProviderId, &Evidence)> {
-        let all = self.charges_paused.iter().map(|(all, why)| (all, why));
-        let named = self.paused.iter();
+        let all = self.cx.charges_paused.iter().map(|(all, why)| (all, why));
+        let named = self.cx.paused.iter();
         all.chain(named.filter(|(provider, _)| provider.as_str() != ALL_PROVIDERS))
     }
 
@@ -266,7 +253,7 @@ impl Ledger {
     /// Returns the invoice's current lease, or None if it is free.
     #[must_use]
     pub fn lease(&self, id: &InvoiceId) -> Option<LeaseView> {
-        self.lease_view(self.invoices.get_plain(id)?)
+        lease_view(&self.cx, self.invoices.get_plain(id)?)
     }
 
     /// Returns the token of the invoice's current lease, and when it was granted.
@@ -283,6 +270,7 @@ impl Ledger {
         /// Bounds the search for an id that many clients have leased since.
         const RECORDS_MAX: usize = 16;
         let end = self
+            .cx
             .audit
             .of_invoice(id, u64::MAX)
             .rev()
@@ -312,7 +300,7 @@ impl Ledger {
             listed(InvoiceStatus::Processing),
             listed(InvoiceStatus::Charging),
         );
-        self.scan(leased, limit, |id| {
+        scan(leased, limit, |id| {
             let lease = self.lease(id)?;
             holder
                 .is_none_or(|holder| lease.holder == *holder)
@@ -330,13 +318,13 @@ impl Ledger {
     /// single lease.
     #[must_use]
     pub fn sessions_count(&self) -> u64 {
-        self.sessions.open_count() as u64
+        self.cx.sessions.open_count() as u64
     }
 
     /// Returns the number of requests that wait for a lease.
     #[must_use]
     pub fn waiters_count(&self) -> u64 {
-        self.sessions.waiter_count() as u64
+        self.cx.sessions.waiter_count() as u64
     }
 
     /// Returns a page of the invoices in memory that match the filter. The page is ordered by id,
@@ -351,40 +339,41 @@ impl Ledger {
         let show = |id: &InvoiceId| self.invoice_if(filter, id);
         if let Some(key) = filter.key() {
             let ids = self.index.listings.ids_with(&key, after);
-            return self.scan(ids, limit, show);
+            return scan(ids, limit, show);
         }
         match filter.status {
             Some(listed) if is_listed(listed) => {
-                self.scan(self.index.listed(listed).iter_after(after), limit, show)
+                scan(self.index.listed(listed).iter_after(after), limit, show)
             }
-            _ => self.scan(self.ids_after(after), limit, show),
+            _ => scan(self.ids_after(after), limit, show),
         }
     }
+}
 
-    /// Returns a page with what `show` makes of the records `ids`, and skips a record if that is
-    /// None. Reads at most [`PAGE_MAX`] records, because no log entry is applied meanwhile.
-    pub(crate) fn scan<'a, T>(
-        &self,
-        ids: impl Iterator<Item = &'a InvoiceId>,
-        limit: usize,
-        show: impl Fn(&InvoiceId) -> Option<T>,
-    ) -> ScanPage<T> {
-        let mut rows = Vec::new();
-        let mut last: Option<&InvoiceId> = None;
-        for (nth, id) in ids.enumerate() {
-            if rows.len() >= limit || nth == PAGE_MAX {
-                let more_after = last.cloned();
-                return ScanPage { rows, more_after };
-            }
-            last = Some(id);
-            rows.extend(show(id));
+/// Returns a page with what `show` makes of the records `ids`, and skips a record if that is
+/// None. Reads at most [`PAGE_MAX`] records, because no log entry is applied meanwhile.
+pub(crate) fn scan<'a, T>(
+    ids: impl Iterator<Item = &'a InvoiceId>,
+    limit: usize,
+    show: impl Fn(&InvoiceId) -> Option<T>,
+) -> ScanPage<T> {
+    let mut rows = Vec::new();
+    let mut last: Option<&InvoiceId> = None;
+    for (nth, id) in ids.enumerate() {
+        if rows.len() >= limit || nth == PAGE_MAX {
+            let more_after = last.cloned();
+            return ScanPage { rows, more_after };
         }
-        ScanPage {
-            rows,
-            more_after: None,
-        }
+        last = Some(id);
+        rows.extend(show(id));
     }
+    ScanPage {
+        rows,
+        more_after: None,
+    }
+}
 
+impl Ledger {
     /// Returns the ids of all records in memory in order, from the first one above `after`.
     pub(crate) fn ids_after<'a>(
         &'a self,
@@ -435,14 +424,15 @@ impl Ledger {
     /// Returns the invoice's audit records that are in memory, oldest first.
     #[must_use]
     pub fn history(&self, id: &InvoiceId) -> Vec<AuditRecord> {
-        self.audit.of_invoice(id, u64::MAX).collect()
+        self.cx.audit.of_invoice(id, u64::MAX).collect()
     }
 
     /// Returns the invoice's newest `limit` audit records in memory below the index `before`,
     /// newest first.
     #[must_use]
     pub fn history_before(&self, id: &InvoiceId, before: u64, limit: usize) -> Vec<AuditRecord> {
-        self.audit
+        self.cx
+            .audit
             .of_invoice(id, before)
             .rev()
             .take(limit)
@@ -454,32 +444,37 @@ impl Ledger {
     /// at that record. If there are no records, the hash is the newest one.
     #[must_use]
     pub fn audit(&self, index: u64, limit: usize) -> (Vec<AuditRecord>, ChainHash) {
-        let records: Vec<AuditRecord> = self.audit.from(index).take(limit.min(PAGE_MAX)).collect();
+        let records: Vec<AuditRecord> = self
+            .cx
+            .audit
+            .from(index)
+            .take(limit.min(PAGE_MAX))
+            .collect();
         let anchor = records
             .first()
             .and_then(|first| self.audit_hash_before(first.index));
-        (records, anchor.unwrap_or(self.audit.head()))
+        (records, anchor.unwrap_or(self.cx.audit.head()))
     }
 
     /// Returns the hash of the audit record before `index`, or None if the ledger no longer has it.
     #[must_use]
     pub fn audit_hash_before(&self, index: u64) -> Option<ChainHash> {
-        if index == self.audit.first_index() {
-            return Some(self.audit.anchor());
+        if index == self.cx.audit.first_index() {
+            return Some(self.cx.audit.anchor());
         }
-        self.audit.hash_of(index.checked_sub(1)?)
+        self.cx.audit.hash_of(index.checked_sub(1)?)
     }
 
     /// Returns the index of the newest audit record, or 0 if there is none.
     #[must_use]
     pub fn audit_last_index(&self) -> u64 {
-        self.audit.last_index()
+        self.cx.audit.last_index()
     }
 
     /// Returns the index of the oldest audit record in memory.
     #[must_use]
     pub fn audit_first_index(&self) -> u64 {
-        self.audit.first_index()
+        self.cx.audit.first_index()
     }
 
     /// Returns the grants and ends of leases among the next `max` audit records, from index `from`
@@ -489,7 +484,7 @@ impl Ledger {
     /// [`Rejection::IndexPurged`] if the record at `from` is no longer in memory, since events
     /// would be missing.
     pub fn lease_events(&self, from: u64, max: usize) -> Result<LeaseEvents, Rejection> {
-        let oldest_index = self.audit.first_index();
+        let oldest_index = self.cx.audit.first_index();
         if from < oldest_index {
             return Err(Rejection::IndexPurged {
                 requested: from,
@@ -498,7 +493,7 @@ impl Ledger {
         }
         let mut next_index = from;
         let mut events = Vec::new();
-        for record in self.audit.from(from).take(max) {
+        for record in self.cx.audit.from(from).take(max) {
             next_index = record.index + 1;
             events.extend(record.lease_event());
         }
@@ -508,30 +503,32 @@ impl Ledger {
             oldest_index,
         })
     }
+}
 
-    /// Returns the invoice's customer, amount and due date as submitted, or None if it was never
-    /// submitted.
-    fn bill_view(&self, invoice: &Invoice) -> Option<Bill> {
-        let submission = invoice.submission.as_ref()?;
-        Some(Bill {
-            invoice: invoice.id.clone(),
-            customer: submission.customer.clone(),
-            amount: submission.amount,
-            currency: submission.currency,
-            due_at: submission.due_at,
-            priority: submission.priority,
-        })
-    }
+/// Returns the invoice's customer, amount and due date as submitted, or None if it was never
+/// submitted.
+fn bill_view(invoice: &Invoice) -> Option<Bill> {
+    let submission = invoice.submission.as_ref()?;
+    Some(Bill {
+        invoice: invoice.id.clone(),
+        customer: submission.customer.clone(),
+        amount: submission.amount,
+        currency: submission.currency,
+        due_at: submission.due_at,
+        priority: submission.priority,
+    })
+}
 
-    /// Like [`Ledger::bill_view`], with the amount that the next charge takes. None: there is
-    /// nothing to charge.
-    pub(crate) fn bill_to_charge(&self, invoice: &Invoice) -> Option<Bill> {
-        Some(Bill {
-            amount: invoice.amount_to_charge()?,
-            ..self.bill_view(invoice)?
-        })
-    }
+/// Like [`bill_view`], with the amount that the next charge takes. None: there is
+/// nothing to charge.
+pub(crate) fn bill_to_charge(invoice: &Invoice) -> Option<Bill> {
+    Some(Bill {
+        amount: invoice.amount_to_charge()?,
+        ..bill_view(invoice)?
+    })
+}
 
+impl Ledger {
     /// Builds the view that clients get of a record.
     pub(crate) fn view(&self, invoice: &Invoice) -> InvoiceView {
         let review = match invoice.phase {
@@ -546,20 +543,20 @@ impl Ledger {
             .find_map(|attempt| attempt.decline.as_ref());
         let references = invoice.charges.iter().map(|charge| &charge.reference);
         let notes = invoice.notes.as_deref();
-        let money = self.money_view(invoice);
+        let money = money_view(self, invoice);
         InvoiceView {
             invoice: invoice.id.clone(),
-            bill: self.bill_view(invoice),
+            bill: bill_view(invoice),
             status: invoice.status(),
-            lease: self.lease_view(invoice),
-            open_attempt: self.open_attempt_view(invoice),
+            lease: lease_view(&self.cx, invoice),
+            open_attempt: open_attempt_view(&self.cx, invoice),
             last_terms: invoice.last_terms(),
             charge_reference: references.clone().next().cloned(),
             charge_references: references.cloned().collect(),
             struck_references: notes.map_or_else(Vec::new, |notes| notes.struck.clone()),
             attempts: invoice.slot.number_last(),
             waiters: invoice.slot.waiter_count() as u64,
-            next_try_in_ms: self.scalars.now.ms_until(invoice.chargeable_from()),
+            next_try_in_ms: self.cx.scalars.now.ms_until(invoice.chargeable_from()),
             review,
             declined: declined.map(|decline| decline.code.clone()),
             reason: notes.and_then(|notes| notes.reason.clone()),
@@ -571,14 +568,14 @@ impl Ledger {
             balance: money.balance,
             entries: money.entries,
             journal: money.journal,
-            collection: self.collection_view(invoice),
+            collection: collection_view(&self.cx, invoice),
             source: invoice.extension.row.as_ref().map(|row| row.source.clone()),
             row_closed: invoice.shows_closed_row(),
             object: invoice.payable_object().map(|object| object.id.clone()),
             closing_object: invoice.object_to_close().is_some(),
             attempt_outdated: invoice.has_withdrawn_attempt() && !money.is_cancelled,
-            order: self.order_view(invoice).map(|mut order| {
-                order.may_lower_debt &= self.has(Addition::LowerRequests);
+            order: order_view(&self.cx, invoice).map(|mut order| {
+                order.may_lower_debt &= self.cx.has(Addition::LowerRequests);
                 order
             }),
             stated: invoice.stated(),
@@ -588,7 +585,7 @@ impl Ledger {
             next_step: money.next_step.or_else(|| invoice.step_about_repeats()),
             customer_wait_ms: invoice.has_customer_attempt().then(|| {
                 let until = invoice.waiting_until;
-                until.map_or(0, |until| self.scalars.now.ms_until(until))
+                until.map_or(0, |until| self.cx.scalars.now.ms_until(until))
             }),
         }
     }

@@ -13,7 +13,7 @@ impl Ledger {
     /// Reads every lease and every queued invoice, so call it on a copy of the ledger.
     #[must_use]
     pub fn workload(&self, wall: WallTime) -> Workload {
-        let wall = wall.max(self.wall_earliest());
+        let wall = wall.max(self.cx.wall_earliest());
         let only_leased = self
             .index
             .listed(InvoiceStatus::Processing)

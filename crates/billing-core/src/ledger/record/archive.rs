@@ -10,6 +10,7 @@ use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Serialize};
 
+use super::context::Context;
 use super::invoice_table::EvictedInvoice;
 use super::packed::unpack;
 use super::state::IndexEntries;
@@ -20,7 +21,6 @@ use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::query::listing::{Listing, Sums};
 use crate::ledger::query::reads::InvoiceFilter;
-use crate::limits::AUDIT_CHUNK_RECORDS;
 use crate::rejection::Rejection;
 use crate::reply::{ArchivedInvoice, InvoiceStatus, InvoiceView, Reply};
 use crate::rule;
@@ -237,15 +237,15 @@ impl Ledger {
         let mut invoice = unpack(&archived.record).ok_or_else(refused)?;
         let status = invoice.status();
         if self.archive.remove(&invoice.id, archived.number, status) {
-            invoice.digest = invoice.digest_of(&mut self.context.scratch);
+            invoice.digest = invoice.digest_of(&mut self.cx.scratch);
             self.digests = self.digests.wrapping_add(invoice.digest);
-            self.context
+            self.work
                 .put_back
                 .push((invoice.id.clone(), archived.number));
             let nothing = IndexEntries::default();
             self.index.update(&invoice.id, nothing, invoice.indexed);
             let listing = Listing::of(&invoice);
-            let ledger = self.scalars.ledger_id.as_ref();
+            let ledger = self.cx.scalars.ledger_id.as_ref();
             self.index.listings.add(ledger, &invoice.id, &listing);
             self.archive.sums_since.subtract(listing.totals());
             invoice.listing = Some(Arc::new(listing));
@@ -259,8 +259,8 @@ impl Ledger {
     /// [`ARCHIVED_PER_ENTRY_MAX`], and adds their new records to the result of this `apply`, for
     /// the node to store.
     pub(crate) fn archive_settled(&mut self) {
-        let put_back = std::mem::take(&mut self.context.put_back);
-        if !self.has(Addition::Archive) {
+        let put_back = std::mem::take(&mut self.work.put_back);
+        if !self.cx.has(Addition::Archive) {
             return;
         }
         for _ in 0..ARCHIVED_PER_ENTRY_MAX {
@@ -280,7 +280,7 @@ impl Ledger {
                 return;
             };
             self.index.update(&id, indexed, IndexEntries::default());
-            let ledger = self.scalars.ledger_id.as_ref();
+            let ledger = self.cx.scalars.ledger_id.as_ref();
             self.index.listings.remove(ledger, &id, &packed.listing);
             self.archive.sums_since.add(packed.listing.totals());
             self.digests = self.digests.wrapping_sub(packed.digest);
@@ -290,7 +290,7 @@ impl Ledger {
                 Some((_, number)) if !is_stale => *number,
                 Some(_) | None => {
                     self.archive.totals.last += 1;
-                    self.context.archived.push(ArchivedInvoice {
+                    self.work.archived.push(ArchivedInvoice {
                         number: self.archive.totals.last,
                         invoice: id.clone(),
                         status: packed.status,
@@ -303,30 +303,19 @@ impl Ledger {
             self.archive.insert(&id, number, packed.status);
         }
     }
+}
 
-    /// Returns how many audit records may be in memory after the next one is appended. While the
-    /// log is above its configured bound, it only must not grow by a further chunk.
-    pub(crate) fn audit_bound(&self) -> usize {
-        let configured = self.config.audit_records_max;
-        if self.audit.len() > configured && self.has(Addition::GradualAuditArchiving) {
-            self.audit.len().next_multiple_of(AUDIT_CHUNK_RECORDS)
-        } else {
-            configured
-        }
+/// Moves one chunk of audit records out of memory if the log is above its configured bound, at
+/// the pace of [`EXCESS_AUDIT_CHUNK_EVERY_MS`]. `time_before` is the previous log entry's time.
+pub(crate) fn archive_excess_audit(cx: &mut Context, time_before: ClusterTime) {
+    let period = |time: ClusterTime| time.0 / EXCESS_AUDIT_CHUNK_EVERY_MS;
+    if period(cx.scalars.now) > period(time_before) && cx.has(Addition::GradualAuditArchiving) {
+        let dropped = cx.audit.drop_oldest(cx.config.audit_records_max);
+        cx.effects.archived_audit.extend(dropped);
     }
+}
 
-    /// Moves one chunk of audit records out of memory if the log is above its configured bound, at
-    /// the pace of [`EXCESS_AUDIT_CHUNK_EVERY_MS`]. `time_before` is the previous log entry's time.
-    pub(crate) fn archive_excess_audit(&mut self, time_before: ClusterTime) {
-        let period = |time: ClusterTime| time.0 / EXCESS_AUDIT_CHUNK_EVERY_MS;
-        if period(self.scalars.now) > period(time_before)
-            && self.has(Addition::GradualAuditArchiving)
-        {
-            let dropped = self.audit.drop_oldest(self.config.audit_records_max);
-            self.context.archived_audit.extend(dropped);
-        }
-    }
-
+impl Ledger {
     /// Returns how many records must stay in memory for now: the leased ids, and the invoices that
     /// are unfinished or cannot be archived.
     #[must_use]

@@ -38,36 +38,41 @@ impl Ledger {
     /// Returns the state hash for this sum of the invoices' digests. Adds the sessions, and the
     /// values that belong to no record.
     pub(super) fn hash_over(&self, invoices: u128) -> [u8; 32] {
-        let digests = invoices.wrapping_add(self.sessions.digest_sum());
+        let digests = invoices.wrapping_add(self.cx.sessions.digest_sum());
         let mut bytes = Vec::with_capacity(512);
-        let small = (&self.config, &self.scalars, &self.paused);
+        let small = (&self.cx.config, &self.cx.scalars, &self.cx.paused);
         write_canonical(
-            &(small, self.audit.head(), self.audit.first_index(), digests),
+            &(
+                small,
+                self.cx.audit.head(),
+                self.cx.audit.first_index(),
+                digests,
+            ),
             &mut bytes,
         );
         // Only if it is set, so that the hash stays the same as in the first release.
-        if let Some(paused) = &self.charges_paused {
+        if let Some(paused) = &self.cx.charges_paused {
             write_canonical(paused, &mut bytes);
         }
-        if self.release > 1 {
-            write_canonical(&(self.release, &self.archive.totals), &mut bytes);
+        if self.cx.release > 1 {
+            write_canonical(&(self.cx.release, &self.archive.totals), &mut bytes);
         }
-        if self.extension.min_release().is_some() {
-            write_canonical(&self.extension, &mut bytes);
+        if self.cx.extension.min_release().is_some() {
+            write_canonical(&self.cx.extension, &mut bytes);
         }
         *blake3::hash(&bytes).as_bytes()
     }
 
     /// Updates `Ledger::digests` if at least [`STALE_MAX`] records have changed.
     pub(crate) fn rehash_if_many(&mut self) {
-        if self.stale.len() + self.sessions.stale_count() >= STALE_MAX {
+        if self.stale.len() + self.cx.sessions.stale_count() >= STALE_MAX {
             self.rehash_stale();
         }
     }
 
     /// Hashes all changed records again, and updates `Ledger::digests`. Packs the settled records.
     pub(crate) fn rehash_stale(&mut self) {
-        let mut scratch = std::mem::take(&mut self.context.scratch);
+        let mut scratch = std::mem::take(&mut self.cx.scratch);
         let stale = std::mem::take(&mut self.stale);
         let mut sum = self.digests;
         for id in &stale {
@@ -88,8 +93,8 @@ impl Ledger {
                 self.invoices.pack(id);
             }
         }
-        self.sessions.rehash();
+        self.cx.sessions.rehash();
         self.digests = sum;
-        self.context.scratch = scratch;
+        self.cx.scratch = scratch;
     }
 }

@@ -18,18 +18,18 @@ impl Ledger {
     /// Checks the records that the last apply changed. Also checks that the time has not gone back,
     /// and that no deadline was missed.
     pub(crate) fn check_touched(&self, time_before: ClusterTime) -> Result<(), Broken> {
-        let now = self.scalars.now;
+        let now = self.cx.scalars.now;
         must!(
             now >= time_before,
             "I4",
             "time went back from {time_before} to {now}"
         );
-        for id in &self.context.invoices {
+        for id in &self.work.invoices {
             if let Some(invoice) = self.invoices.peek(id) {
-                self.check_invoice(&invoice)?;
+                check_invoice(self, &invoice)?;
             }
         }
-        for archived in &self.context.archived {
+        for archived in &self.work.archived {
             let derived = ArchivedInvoice::listing(&archived.record);
             must!(
                 derived.is_some_and(|(.., listing)| archived.listing.as_deref() == Some(&listing)),
@@ -50,7 +50,7 @@ impl Ledger {
         invariants::check_tokens(slots())?;
         let mut wanted = Index::default();
         for invoice in &invoices {
-            self.check_invoice(invoice)?;
+            check_invoice(self, invoice)?;
             must!(
                 self.archive.number(&invoice.id).is_none(),
                 "I8",
@@ -72,7 +72,7 @@ impl Ledger {
             wanted.listings.add(self.ledger_id(), &invoice.id, &listing);
         }
         invariants::check_sessions(self)?;
-        invariants::check_table(&self.sessions, slots())?;
+        invariants::check_table(&self.cx.sessions, slots())?;
         self.check_deadlines()?;
         self.index.check_equal(&wanted)?;
         self.check_hash()
@@ -86,7 +86,7 @@ impl Ledger {
             return self.check_invariants();
         }
         for invoice in self.invoices.values() {
-            self.check_invoice(&invoice)?;
+            check_invoice(self, &invoice)?;
         }
         invariants::check_sessions(self)?;
         self.check_deadlines()
@@ -94,7 +94,7 @@ impl Ledger {
 
     fn check_deadlines(&self) -> Result<(), Broken> {
         let index = &self.index;
-        let now = self.scalars.now;
+        let now = self.cx.scalars.now;
         let first = index.invoice_deadlines.first();
         let missed = first.filter(|((at, _), ())| *at <= now);
         must!(
@@ -104,57 +104,60 @@ impl Ledger {
         );
         Ok(())
     }
+}
 
-    fn check_invoice(&self, invoice: &Invoice) -> Result<(), Broken> {
-        let id = &invoice.id;
-        invariants::check_slot(self, id, &invoice.slot, self.scalars.token_last)?;
-        let settled = invoice
-            .slot
-            .attempts()
-            .iter()
-            .filter(|attempt| attempt.state == AttemptState::Settled)
-            .count();
-        if invoice.has_balance() {
-            check_balance(invoice)?;
-        } else if invoice.phase == Phase::Paid {
-            must!(
-                settled == 1,
-                "I1",
-                "{id} is PAID with {settled} settled attempts"
-            );
-            must!(
-                invoice.unresolved_attempt().is_none(),
-                "I1",
-                "{id} is PAID with an unresolved attempt"
-            );
-            must!(
-                invoice.charges.len() == 1,
-                "I1",
-                "{id} is PAID with {} recorded charges",
-                invoice.charges.len()
-            );
-        }
+fn check_invoice(ledger: &Ledger, invoice: &Invoice) -> Result<(), Broken> {
+    let cx = &ledger.cx;
+    let id = &invoice.id;
+    invariants::check_slot(ledger, id, &invoice.slot, cx.scalars.token_last)?;
+    let settled = invoice
+        .slot
+        .attempts()
+        .iter()
+        .filter(|attempt| attempt.state == AttemptState::Settled)
+        .count();
+    if invoice.has_balance() {
+        check_balance(invoice)?;
+    } else if invoice.phase == Phase::Paid {
         must!(
-            !invoice.is_unneeded(),
-            "I2",
-            "the record of {id} is not needed any more"
-        );
-        check_order(invoice)?;
-        must!(
-            invoice.extensions_release() <= Some(self.release),
-            "I9",
-            "{id} has a field that release {} cannot read",
-            self.release
+            settled == 1,
+            "I1",
+            "{id} is PAID with {settled} settled attempts"
         );
         must!(
-            invoice.indexed == invoice.index_entries(self.scalars.now),
-            "I2",
-            "the index entries of {id} are out of date: {:?}",
-            invoice.indexed
+            invoice.unresolved_attempt().is_none(),
+            "I1",
+            "{id} is PAID with an unresolved attempt"
         );
-        Ok(())
+        must!(
+            invoice.charges.len() == 1,
+            "I1",
+            "{id} is PAID with {} recorded charges",
+            invoice.charges.len()
+        );
     }
+    must!(
+        !invoice.is_unneeded(),
+        "I2",
+        "the record of {id} is not needed any more"
+    );
+    check_order(invoice)?;
+    must!(
+        invoice.extensions_release() <= Some(cx.release),
+        "I9",
+        "{id} has a field that release {} cannot read",
+        cx.release
+    );
+    must!(
+        invoice.indexed == invoice.index_entries(cx.scalars.now),
+        "I2",
+        "the index entries of {id} are out of date: {:?}",
+        invoice.indexed
+    );
+    Ok(())
+}
 
+impl Ledger {
     /// I7: the maintained state hash equals the hash of the contents.
     fn check_hash(&self) -> Result<(), Broken> {
         let mut scratch = Vec::new();
@@ -167,9 +170,9 @@ impl Ledger {
             "I7",
             "the state hash does not match the contents"
         );
-        let audit_max = self.config.audit_records_max.max(AUDIT_RECORDS_MAX);
+        let audit_max = self.cx.config.audit_records_max.max(AUDIT_RECORDS_MAX);
         must!(
-            self.audit.len() <= self.audit_bound().min(audit_max) + AUDIT_CHUNK_RECORDS,
+            self.cx.audit.len() <= self.cx.audit_bound().min(audit_max) + AUDIT_CHUNK_RECORDS,
             "I7",
             "the audit log is longer than its bound"
         );

@@ -8,12 +8,14 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use super::state::{Invoice, Phase};
 use billing_leases::HostFields;
 
+use super::state::{Invoice, Phase};
 use crate::ids::InvoiceId;
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
+
+use super::context::Context;
 use crate::ledger::query::listing::{CustomerKeys, Listing};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
@@ -116,9 +118,9 @@ impl Ledger {
         &mut self,
         id: &InvoiceId,
         command: &C,
-        rule: impl FnOnce(&mut Self, &mut InvoiceHandle, &C) -> Result<Reply, Rejection>,
+        rule: impl FnOnce(&mut Context, &mut InvoiceHandle, &C) -> Result<Reply, Rejection>,
     ) -> Result<Reply, Rejection> {
-        self.with_invoice(id, |ledger, invoice| rule(ledger, invoice, command))
+        self.with_invoice(id, |cx, invoice| rule(cx, invoice, command))
             .unwrap_or_else(|| Err(not_found(id)))
     }
 
@@ -127,11 +129,11 @@ impl Ledger {
         &mut self,
         id: &InvoiceId,
         command: &C,
-        rule: impl FnOnce(&mut Self, &mut InvoiceHandle, &C) -> Result<Reply, Rejection>,
+        rule: impl FnOnce(&mut Context, &mut InvoiceHandle, &C) -> Result<Reply, Rejection>,
     ) -> Result<Reply, Rejection> {
-        self.on_record(id, command, |ledger, invoice, command| {
+        self.on_record(id, command, |cx, invoice, command| {
             invoice.check_is_invoice()?;
-            rule(ledger, invoice, command)
+            rule(cx, invoice, command)
         })
     }
 
@@ -141,9 +143,9 @@ impl Ledger {
         &mut self,
         id: &InvoiceId,
         command: &C,
-        rule: impl FnOnce(&mut Self, &mut InvoiceHandle, &C) -> Result<Reply, Rejection>,
+        rule: impl FnOnce(&mut Context, &mut InvoiceHandle, &C) -> Result<Reply, Rejection>,
     ) -> Result<Reply, Rejection> {
-        self.with_invoice_or_new(id, |ledger, invoice| rule(ledger, invoice, command))
+        self.with_invoice_or_new(id, |cx, invoice| rule(cx, invoice, command))
     }
 
     /// Runs `rule` on a record and returns its result, or None if the id has no record in memory.
@@ -151,10 +153,10 @@ impl Ledger {
     pub(crate) fn with_invoice<T>(
         &mut self,
         id: &InvoiceId,
-        rule: impl FnOnce(&mut Self, &mut InvoiceHandle) -> T,
+        rule: impl FnOnce(&mut Context, &mut InvoiceHandle) -> T,
     ) -> Option<T> {
         let mut invoice = self.take(id)?;
-        let result = rule(self, &mut invoice);
+        let result = rule(&mut self.cx, &mut invoice);
         self.give_back(invoice);
         Some(result)
     }
@@ -167,7 +169,7 @@ impl Ledger {
     pub(crate) fn with_existing_invoice<T>(
         &mut self,
         id: &InvoiceId,
-        rule: impl FnOnce(&mut Self, &mut InvoiceHandle) -> T,
+        rule: impl FnOnce(&mut Context, &mut InvoiceHandle) -> T,
     ) -> T {
         self.with_invoice(id, rule)
             .unwrap_or_else(|| panic!("the ledger lists {id}, and has no record of it"))
@@ -177,10 +179,10 @@ impl Ledger {
     pub(crate) fn with_invoice_or_new<T>(
         &mut self,
         id: &InvoiceId,
-        rule: impl FnOnce(&mut Self, &mut InvoiceHandle) -> T,
+        rule: impl FnOnce(&mut Context, &mut InvoiceHandle) -> T,
     ) -> T {
         let mut invoice = self.take_or_blank(id);
-        let result = rule(self, &mut invoice);
+        let result = rule(&mut self.cx, &mut invoice);
         self.give_back(invoice);
         result
     }
@@ -213,7 +215,7 @@ impl Ledger {
         }
         self.note_if_newly_own(&taken);
         // Time alone can change the index entries.
-        let wanted = taken.index_entries(self.scalars.now);
+        let wanted = taken.index_entries(self.cx.scalars.now);
         if taken.changed.is_some() || wanted != taken.indexed {
             let invoice = Arc::make_mut(&mut taken.invoice);
             invoice.shrink_to_fit();
@@ -227,24 +229,24 @@ impl Ledger {
                 invoice.listing = Some(Arc::clone(&before.listing));
                 invoice.is_changing = true;
             }
-            if self.has(Addition::Collection) && !invoice.is_lease_only() {
-                self.context.changed_debts.push(invoice.id.clone());
+            if self.cx.has(Addition::Collection) && !invoice.is_lease_only() {
+                self.work.changed_debts.push(invoice.id.clone());
             }
             if taken.changed.is_some() && !invoice.stale {
                 invoice.stale = true;
                 self.stale.push(invoice.id.clone());
             }
-            if cfg!(debug_assertions) && invoice.touched != self.scalars.applies {
-                invoice.touched = self.scalars.applies;
-                self.context.invoices.push(invoice.id.clone());
+            if cfg!(debug_assertions) && invoice.touched != self.cx.scalars.applies {
+                invoice.touched = self.cx.scalars.applies;
+                self.work.invoices.push(invoice.id.clone());
             }
         }
-        if taken.is_changing && self.context.changing.last() != Some(&taken.id) {
-            self.context.changing.push(taken.id.clone());
+        if taken.is_changing && self.work.changing.last() != Some(&taken.id) {
+            self.work.changing.push(taken.id.clone());
         }
         let twin = self.invoices.insert(taken.invoice);
         assert!(twin.is_none(), "a rule has created its own invoice again");
-        if self.context.changing.len() >= CHANGING_MAX {
+        if self.work.changing.len() >= CHANGING_MAX {
             self.list_changed();
         }
     }
@@ -252,8 +254,8 @@ impl Ledger {
     /// Updates the search keys and sums of the changed records. Skips a record that a rule has at
     /// the moment, because `give_back` notes it again.
     pub(crate) fn list_changed(&mut self) {
-        let ledger = self.scalars.ledger_id.as_ref();
-        for id in self.context.changing.drain(..) {
+        let ledger = self.cx.scalars.ledger_id.as_ref();
+        for id in self.work.changing.drain(..) {
             let Some(shared) = self.invoices.get_mut(&id).filter(|known| known.is_changing) else {
                 continue;
             };

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
-use super::packed::{self, PackedFields};
+use super::packed::{PackedFields, unpack};
 use super::state::{IndexEntries, Invoice};
 use crate::ids::{FencingToken, InvoiceId};
 use crate::ledger::query::listing::Listing;
@@ -84,7 +84,7 @@ impl PackedInvoice {
     }
 
     fn unpack(&self) -> Invoice {
-        let mut invoice = packed::unpack(self.fields.bytes()).expect("this table has packed it");
+        let mut invoice = unpack(self.fields.bytes()).expect("this table has packed it");
         // The indexes share this text.
         invoice.id = self.id.clone();
         invoice.digest = self.digest;
@@ -238,11 +238,9 @@ impl InvoiceTable {
             self.0.insert(Record::Packed(Arc::new(packed)));
         }
     }
-}
 
-#[cfg(test)]
-impl InvoiceTable {
     /// Counts the invoices that are in memory only as bytes.
+    #[cfg(test)]
     pub fn packed_count(&self) -> usize {
         let is_packed = |record: &&Record| match record {
             Record::Plain(_) => false,

@@ -10,9 +10,10 @@
 
 pub(super) mod archive;
 pub(super) mod audit_log;
-pub(super) mod hashes;
+pub(super) mod context;
+mod hashes;
 pub(super) mod index;
-pub(super) mod invariants;
+mod invariants;
 pub(super) mod invoice_handle;
 pub(super) mod invoice_table;
 pub(super) mod packed;

@@ -9,7 +9,8 @@
 //! `End`.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read, Write};
+use std::io;
+use std::io::{Read, Write};
 use std::sync::Arc;
 
 use billing_leases::storage::load::SessionLoader;
@@ -18,21 +19,22 @@ use serde::{Deserialize, Serialize};
 
 use super::archive::{Archive, Totals};
 use super::audit_log::AuditLog;
+use super::context::{Config, Scalars};
 use super::index::LaneQueues;
 use super::invoice_table::Record;
 use super::packed::unpack;
 use super::state::{DueKey, IndexEntries, Invoice, Lane};
 use crate::audit::ChainHash;
 use crate::cow::CowMap;
-use crate::decode_error::{self, DecodeError};
+use crate::decode_error::DecodeError;
 use crate::ids::{Evidence, InvoiceId, LedgerId, ProviderId};
+use crate::ledger::Ledger;
 use crate::ledger::query::listing::Listing;
-use crate::ledger::{Config, Ledger, Scalars};
 use crate::limits::AUDIT_CHUNK_RECORDS;
 use crate::release::Formats;
 use crate::reply::{ArchivedAudit, ArchivedInvoice};
-use crate::rule;
 use crate::snapshot::{BadSnapshot, StoredLedger};
+use crate::{decode_error, rule};
 
 /// The newest format. A ledger is written in the oldest format that holds its state, so that nodes
 /// of two releases can exchange snapshots until the upgrade is finished. An older binary refuses a
@@ -40,7 +42,8 @@ use crate::snapshot::{BadSnapshot, StoredLedger};
 const FORMAT: u16 = Formats::NEWEST.ledger;
 pub(crate) const FORMAT_OLDEST: u16 = Formats::OLDEST.ledger;
 
-const PAGE_BYTES: usize = 64 * 1_024; // A part ends after the record that reaches this size.
+// A part ends after the record that reaches this size.
+const PAGE_BYTES: usize = 64 * 1_024;
 // No part comes near this size, so a larger length means damage.
 const PART_BYTES_MAX: u32 = 256 << 20;
 
@@ -259,7 +262,7 @@ impl Ledger {
         to: &mut W,
         archived: impl IntoIterator<Item = io::Result<Archived>>,
     ) -> io::Result<()> {
-        if !rule!(SnapshotKeepsWaiters) && self.sessions.waiter_count() > 0 {
+        if !rule!(SnapshotKeepsWaiters) && self.cx.sessions.waiter_count() > 0 {
             let mut lossy = self.clone();
             billing_leases::withdraw_all_waiters(&mut lossy);
             return lossy.write_with(to, archived);
@@ -270,27 +273,27 @@ impl Ledger {
             body: Vec::with_capacity(2 * PAGE_BYTES),
         };
         let head = Head {
-            config: self.config.clone(),
-            scalars: self.scalars.clone(),
-            paused: self.paused.clone(),
-            audit_first: self.audit.first_index(),
-            audit_anchor: self.audit.anchor(),
+            config: self.cx.config.clone(),
+            scalars: self.cx.scalars.clone(),
+            paused: self.cx.paused.clone(),
+            audit_first: self.cx.audit.first_index(),
+            audit_anchor: self.cx.audit.anchor(),
         };
         parts.add(PartKind::Head, [&head])?;
         parts.add(
             PartKind::Release,
-            (self.release > 1).then_some(self.release),
+            (self.cx.release > 1).then_some(self.cx.release),
         )?;
-        let extension = self.extension.min_release().map(|_| &self.extension);
+        let extension = self.cx.extension.min_release().map(|_| &self.cx.extension);
         parts.add(PartKind::LedgerExtension, extension)?;
-        parts.add(PartKind::ChargesPaused, &self.charges_paused)?;
-        for packed in self.sessions.packed_ended() {
+        parts.add(PartKind::ChargesPaused, &self.cx.charges_paused)?;
+        for packed in self.cx.sessions.packed_ended() {
             parts.push_packed(PartKind::Ended, &packed)?;
         }
         parts.close(PartKind::Ended)?;
         self.write_invoices(&mut parts)?;
-        parts.add(PartKind::Sessions, self.sessions.open_sessions())?;
-        if self.release > 1 {
+        parts.add(PartKind::Sessions, self.cx.sessions.open_sessions())?;
+        if self.cx.release > 1 {
             parts.add(PartKind::Archive, [&self.archive.totals])?;
             parts.add(PartKind::ArchiveKeys, self.archive.keys().map(fixed_width))?;
         }
@@ -307,7 +310,7 @@ impl Ledger {
             }
         }
         parts.close(PartKind::ArchivedInvoices)?;
-        for packed in self.audit.packed() {
+        for packed in self.cx.audit.packed() {
             write_part(parts.to, PartKind::Audit, packed)?;
         }
         write_part(parts.to, PartKind::End, &self.state_hash())
@@ -442,10 +445,12 @@ fn read_parts(
         let mut body = part.as_slice();
         match kind {
             PartKind::Head => return Err(damaged("it has two heads")),
-            PartKind::Release => loader.ledger.release = only_record(body, "release")?,
-            PartKind::LedgerExtension => loader.ledger.extension = only_record(body, "extension")?,
+            PartKind::Release => loader.ledger.cx.release = only_record(body, "release")?,
+            PartKind::LedgerExtension => {
+                loader.ledger.cx.extension = only_record(body, "extension")?
+            }
             PartKind::ChargesPaused => {
-                loader.ledger.charges_paused = Some(only_record(body, "pause of charges")?);
+                loader.ledger.cx.charges_paused = Some(only_record(body, "pause of charges")?);
             }
             PartKind::Ended => {
                 while !body.is_empty() {
@@ -496,11 +501,11 @@ fn read_parts(
                 )?))?;
             }
             PartKind::Audit => {
-                let pushed = loader.ledger.audit.push_packed(body);
+                let pushed = loader.ledger.cx.audit.push_packed(body);
                 pushed.map_err(|error| unreadable("an audit record", &error))?;
             }
             // No checksum covers the format.
-            PartKind::End if format < Formats::of(loader.ledger.release).ledger => {
+            PartKind::End if format < Formats::of(loader.ledger.cx.release).ledger => {
                 return Err(damaged(format!(
                     "format {format} is too old for its release"
                 )));
@@ -565,8 +570,8 @@ fn index_of<K: Ord + Clone, V: Clone>(
 impl SnapshotLoader {
     fn new(head: Head) -> Result<Self, BadSnapshot> {
         let mut ledger = Ledger::new(head.config);
-        ledger.scalars = head.scalars;
-        ledger.paused = head.paused;
+        ledger.cx.scalars = head.scalars;
+        ledger.cx.paused = head.paused;
         // The audit log drops whole chunks, so the oldest record must be the first of a chunk.
         let before = head.audit_first.checked_sub(1);
         let opens_chunk =
@@ -577,7 +582,7 @@ impl SnapshotLoader {
                 head.audit_first
             )));
         }
-        ledger.audit = AuditLog::starting_at(head.audit_first, head.audit_anchor);
+        ledger.cx.audit = AuditLog::starting_at(head.audit_first, head.audit_anchor);
         Ok(Self {
             ledger,
             sessions: SessionLoader::default(),
@@ -613,7 +618,7 @@ impl SnapshotLoader {
     fn invoice(&mut self, mut invoice: Invoice) -> Result<(), BadSnapshot> {
         let id = invoice.id.clone();
         let ledger = &mut self.ledger;
-        if invoice.slot.token_last() > ledger.scalars.token_last {
+        if invoice.slot.token_last() > ledger.cx.scalars.token_last {
             return Err(damaged(format!(
                 "the token of {id} is above the newest one"
             )));
@@ -640,7 +645,7 @@ impl SnapshotLoader {
                 .map(Arc::make_mut)
                 .ok_or_else(|| damaged(format!("it has lost {id}")))?;
             self.sessions.slot(&id, &mut invoice.slot)?;
-            let entries = invoice.index_entries(ledger.scalars.now);
+            let entries = invoice.index_entries(ledger.cx.scalars.now);
             invoice.indexed = entries;
             let others = IndexEntries {
                 lasting: false,
@@ -649,7 +654,7 @@ impl SnapshotLoader {
                 ..entries
             };
             ledger.index.update(&id, IndexEntries::default(), others);
-            let ledger_id = ledger.scalars.ledger_id.as_ref();
+            let ledger_id = ledger.cx.scalars.ledger_id.as_ref();
             let listing = Listing::of(invoice);
             ledger.index.listings.add(ledger_id, &id, &listing);
             invoice.listing = entries.settled.map(|_| Arc::new(listing));
@@ -692,7 +697,7 @@ impl SnapshotLoader {
     fn finish(mut self, state_hash: &[u8]) -> Result<Ledger, BadSnapshot> {
         self.index_invoices()?;
         let mut ledger = self.ledger;
-        ledger.sessions = self.sessions.finish()?;
+        ledger.cx.sessions = self.sessions.finish()?;
         ledger.check_after_load()?;
         if ledger.state_hash().as_slice() != state_hash {
             return Err(BadSnapshot::Hash);
@@ -713,14 +718,14 @@ mod tests {
     fn an_audit_log_at_the_end_of_all_indexes_is_refused() {
         let ledger = Ledger::new(Config::default());
         let head = Head {
-            config: ledger.config.clone(),
-            scalars: ledger.scalars.clone(),
+            config: ledger.cx.config.clone(),
+            scalars: ledger.cx.scalars.clone(),
             paused: BTreeMap::new(),
             audit_first: u64::MAX - AUDIT_CHUNK_RECORDS as u64 + 2,
             audit_anchor: ChainHash::default(),
         };
         let one = crate::ledger::tests::bootstrapped(Config::default());
-        let record: Vec<u8> = one.audit.packed().flatten().copied().collect();
+        let record: Vec<u8> = one.cx.audit.packed().flatten().copied().collect();
         assert!(!record.is_empty());
         let mut bytes = FORMAT.to_le_bytes().to_vec();
         let head = postcard::to_vec(&head).expect("packed");

@@ -213,7 +213,7 @@ pub(crate) struct Lane {
 
 impl Invoice {
     /// Creates the record of an id that has no debt, lease or attempt yet.
-    pub(crate) fn new(id: InvoiceId) -> Self {
+    pub(super) fn new(id: InvoiceId) -> Self {
         Self {
             id,
             submission: None,
@@ -248,7 +248,7 @@ impl Invoice {
 
     /// Frees the spare capacity of the record's lists. A vector's first push makes room for four
     /// items, and most invoices have one attempt and one payment.
-    pub(crate) fn shrink_to_fit(&mut self) {
+    pub(super) fn shrink_to_fit(&mut self) {
         self.slot.shrink_to_fit();
         self.charges.shrink_to_fit();
         if let Some(journal) = &mut self.extension.journal {
@@ -294,7 +294,7 @@ impl Invoice {
     /// Restores what [`Invoice::extensions`] returned. Returns false if `stored` does not fit this
     /// invoice.
     #[must_use]
-    pub(crate) fn extend(&mut self, stored: Extensions) -> bool {
+    pub(super) fn extend(&mut self, stored: Extensions) -> bool {
         self.extension = stored.invoice;
         let mut numbers = Vec::new();
         for (number, stored) in stored.attempts {

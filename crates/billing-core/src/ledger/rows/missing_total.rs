@@ -3,10 +3,13 @@
 
 use billing_account::{Account, Book, Line, Question, keeps_nothing};
 
+use super::readings::takes_totals;
 use crate::debt::{InvoiceNextStep, NextStepKind};
 use crate::entry::{Balance, EntryKind};
 use crate::journal::{Doubt, Fact, FactKind, Origin};
 use crate::ledger::Ledger;
+use crate::ledger::own_charge::success::hides_own_excess;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::state::Invoice;
 use crate::rule;
 
@@ -125,40 +128,41 @@ impl Invoice {
     }
 }
 
+/// Whether the invoice's row has no total, and a history that is not plain. An invoice that was
+/// settled before the upgrade needs none until its journal grows.
+pub(crate) fn needs_total(cx: &Context, invoice: &Invoice, account: &Account) -> bool {
+    let Some(since) = cx.extension.totals_since else {
+        return false;
+    };
+    let journal = invoice.journal();
+    let changed_at = journal.last().and_then(Fact::recorded_at);
+    // Once a worker has asked for the total, the ledger no longer follows the remainder.
+    let was_asked = invoice.lacks_total(account) && !invoice.has_read_sums();
+    account.row.is_some()
+        && !keeps_nothing(&account.book)
+        && (!invoice.is_settled() || changed_at >= Some(since))
+        && (was_asked || !is_plain(&journal, account))
+        && rule!(OnlyPlainHistoryRuns)
+}
+
+fn hides_excess(cx: &Context, invoice: &Invoice, account: &Account) -> bool {
+    takes_totals(cx) && invoice.guesses_excess(account) && rule!(NoRefundWithoutTotal)
+}
+
 impl Ledger {
-    /// Whether the invoice's row has no total, and a history that is not plain. An invoice that was
-    /// settled before the upgrade needs none until its journal grows.
-    pub(crate) fn needs_total(&self, invoice: &Invoice, account: &Account) -> bool {
-        let Some(since) = self.extension.totals_since else {
-            return false;
-        };
-        let journal = invoice.journal();
-        let changed_at = journal.last().and_then(Fact::recorded_at);
-        // Once a worker has asked for the total, the ledger no longer follows the remainder.
-        let was_asked = invoice.lacks_total(account) && !invoice.has_read_sums();
-        account.row.is_some()
-            && !keeps_nothing(&account.book)
-            && (!invoice.is_settled() || changed_at >= Some(since))
-            && (was_asked || !is_plain(&journal, account))
-            && rule!(OnlyPlainHistoryRuns)
-    }
-
-    fn hides_excess(&self, invoice: &Invoice, account: &Account) -> bool {
-        self.takes_totals() && invoice.guesses_excess(account) && rule!(NoRefundWithoutTotal)
-    }
-
     /// Returns the balance that readers see. It has no guessed sum to refund.
     pub(crate) fn shown_balance(&self, invoice: &Invoice, account: &Account) -> Balance {
         let mut balance = account.balance;
-        let may_be_owed = self.takes_totals() && account.is_cancelled_debt_paid();
+        let may_be_owed = takes_totals(&self.cx) && account.is_cancelled_debt_paid();
         // The excess may be meant for the customer's other invoice.
-        let awaits_split = self.takes_totals()
+        let awaits_split = takes_totals(&self.cx)
             && balance.to_refund > 0
             && self
                 .next_step(invoice, account)
                 .is_some_and(|step| step.kind == NextStepKind::SplitPayment);
-        let is_own_unsure = self.hides_own_excess(invoice);
-        if self.hides_excess(invoice, account) || may_be_owed || awaits_split || is_own_unsure {
+        let is_own_unsure = hides_own_excess(&self.cx, invoice);
+        if hides_excess(&self.cx, invoice, account) || may_be_owed || awaits_split || is_own_unsure
+        {
             balance.to_refund = 0;
         }
         balance
@@ -175,7 +179,7 @@ impl Ledger {
         if let Some(refund) = step
             .as_mut()
             .filter(|step| step.kind == NextStepKind::Refund)
-            && self.takes_totals()
+            && takes_totals(&self.cx)
             && account.fits_cancelled_debt()
             && (!account.book.has_one_sum || account.is_cancelled_debt_paid())
         {
@@ -189,12 +193,12 @@ impl Ledger {
                 refund.entry = Some(newest.id().clone());
             }
         }
-        let needs_total = self.needs_total(invoice, account);
+        let needs_total = needs_total(&self.cx, invoice, account);
         let asks = match step.as_ref().map(|step| step.kind) {
             None => needs_total || invoice.asks_for_total(account),
             Some(
                 NextStepKind::Refund | NextStepKind::KeepOrRefund | NextStepKind::AwaitDispute,
-            ) => self.hides_excess(invoice, account),
+            ) => hides_excess(&self.cx, invoice, account),
             // The answer about a closed row is a confirmation, which a refund in question prevents.
             Some(NextStepKind::ListPayment) => {
                 let is_refund_unclear = account.asked(Question::RefundPurpose).next().is_some();
@@ -205,11 +209,11 @@ impl Ledger {
                     .filter_map(|id| account.book.line(id))
                     .any(|payment| payment.refunded == payment.amount);
                 let has_no_answer = is_refunded || (invoice.has_closed_row() && is_refund_unclear);
-                needs_total || (self.takes_totals() && has_no_answer)
+                needs_total || (takes_totals(&self.cx) && has_no_answer)
             }
             Some(NextStepKind::CheckDispute | NextStepKind::RecordLostEntries) => needs_total,
             // The sum in question would rest on a guess, and the answer would outlast it.
-            Some(NextStepKind::ExplainRefund) => self.hides_excess(invoice, account),
+            Some(NextStepKind::ExplainRefund) => hides_excess(&self.cx, invoice, account),
             // A rise from the query `total` is no guess.
             Some(NextStepKind::AcceptRise) => needs_total && !invoice.has_read_sums(),
             Some(_) => false,

@@ -12,8 +12,8 @@
 //! - `rises.rs` asks about a row that has risen, and `void_rows.rs` about a void row with money.
 
 pub(super) mod accepted_amount;
-mod missing_total;
-mod readings;
-mod remainders;
-mod rises;
+pub(super) mod missing_total;
+pub(super) mod readings;
+pub(super) mod remainders;
+pub(super) mod rises;
 pub(super) mod void_rows;

@@ -7,13 +7,15 @@
 
 use billing_account::Account;
 
+use super::readings::takes_totals;
 use crate::audit::AuditEvent;
 use crate::command::ReportVoidRow;
 use crate::ids::{CustomerId, Detail, FencingToken, InvoiceId, Reference};
 use crate::journal::{Fact, FactKind, Origin};
-use crate::ledger::money::status::MoneyChangeCause;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::invoice_handle::not_found;
+use crate::ledger::attempt::invoices::check_not_charged;
+use crate::ledger::money::status::{MoneyChangeCause, append_fact, append_from, change_money};
+use crate::ledger::record::context::Context;
+use crate::ledger::record::invoice_handle::{InvoiceHandle, not_found};
 use crate::ledger::record::state::Invoice;
 use crate::ledger::{Ledger, UNCHANGED};
 use crate::limits::ENTRIES_MAX;
@@ -60,8 +62,8 @@ impl Ledger {
         if !(stops_copy && rule!(VoidRowStopsCopy)) {
             return Ok(UNCHANGED);
         }
-        self.with_existing_invoice(&report.copy, |ledger, copy| {
-            ledger.change_money(copy, MoneyChangeCause::Other, |_, copy| {
+        self.with_existing_invoice(&report.copy, |cx, copy| {
+            change_money(cx, copy, MoneyChangeCause::Other, |_, copy| {
                 copy.change().extension.awaited_void_row = Some(awaited);
             });
         });
@@ -96,7 +98,7 @@ impl Ledger {
             return Err(invalid("invoice_id", "that of a void row with money"));
         }
         if void.unresolved_attempt().is_some() {
-            Self::check_not_charged(void)?;
+            check_not_charged(void)?;
         }
         void.check_room()?;
         let moved = match answer.recipient() {
@@ -107,12 +109,13 @@ impl Ledger {
         let what = AuditEvent::VoidRowDecided {
             answer: answer.clone(),
         };
-        self.append_audit(what, Some(id), FencingToken::NONE, None);
-        self.with_existing_invoice(id, |ledger, void| {
-            ledger.change_money(void, MoneyChangeCause::Other, |ledger, void| {
-                ledger.append_fact(void, FactKind::VoidRowDecided(answer.clone()));
+        self.cx
+            .append_audit(what, Some(id), FencingToken::NONE, None);
+        self.with_existing_invoice(id, |cx, void| {
+            change_money(cx, void, MoneyChangeCause::Other, |cx, void| {
+                append_fact(cx, void, FactKind::VoidRowDecided(answer.clone()));
                 if let Some((to, parts)) = &moved {
-                    ledger.split_off(void, to, parts);
+                    split_off(cx, void, to, parts);
                 }
             });
         });
@@ -145,7 +148,7 @@ impl Ledger {
             .row
             .as_ref()
             .map_or(0, |row| row.most.saturating_sub(row.least));
-        let raised = other.rise.filter(|_| self.takes_totals());
+        let raised = other.rise.filter(|_| takes_totals(&self.cx));
         let mut due = if copy.lacks_total(&other) {
             account.held()
         } else {
@@ -175,37 +178,39 @@ impl Ledger {
         Bound::ChargesPerInvoice.check(other.book.lines.len() + parts.len(), ENTRIES_MAX)?;
         Ok(parts)
     }
+}
 
-    /// Appends the splits of a move. They are the ledger's, so only the answer can be undone.
-    fn split_off(&mut self, void: &mut InvoiceHandle, to: &InvoiceId, parts: &[MovedPart]) {
-        for (payment, amount) in parts {
-            let what = AuditEvent::PaymentSplit {
-                payment: payment.clone(),
-                to: to.clone(),
-                amount: *amount,
-            };
-            self.append_audit(what, Some(&void.id), FencingToken::NONE, None);
-            let split = FactKind::Split {
-                payment: payment.clone(),
-                to: to.clone(),
-                amount: *amount,
-            };
-            self.append_from(Origin::Ledger, void, split);
-            void.change().offer_mut(payment);
-        }
+/// Appends the splits of a move. They are the ledger's, so only the answer can be undone.
+fn split_off(cx: &mut Context, void: &mut InvoiceHandle, to: &InvoiceId, parts: &[MovedPart]) {
+    for (payment, amount) in parts {
+        let what = AuditEvent::PaymentSplit {
+            payment: payment.clone(),
+            to: to.clone(),
+            amount: *amount,
+        };
+        cx.append_audit(what, Some(&void.id), FencingToken::NONE, None);
+        let split = FactKind::Split {
+            payment: payment.clone(),
+            to: to.clone(),
+            amount: *amount,
+        };
+        append_from(cx, Origin::Ledger, void, split);
+        void.change().offer_mut(payment);
     }
+}
 
+impl Ledger {
     /// Ends the copy's wait, and gives it its shares. The answer says that its row has not
     /// subtracted them, so no second question follows.
     fn give_parts(&mut self, void: &InvoiceId, to: &InvoiceId, parts: &[MovedPart]) {
-        self.with_existing_invoice(to, |ledger, copy| {
-            ledger.change_money(copy, MoneyChangeCause::WaitEnded, |ledger, copy| {
+        self.with_existing_invoice(to, |cx, copy| {
+            change_money(cx, copy, MoneyChangeCause::WaitEnded, |cx, copy| {
                 copy.change().extension.awaited_void_row = None;
                 for (payment, _) in parts {
                     copy.change()
                         .stop_awaiting(&(void.clone(), payment.clone()));
                     let payment = payment.clone();
-                    ledger.append_from(Origin::Ledger, copy, FactKind::NotDeducted { payment });
+                    append_from(cx, Origin::Ledger, copy, FactKind::NotDeducted { payment });
                 }
             });
         });
@@ -232,12 +237,12 @@ impl Ledger {
         let is_lost = account.book.void_row_answer.is_none() && account.ends_with_loss();
         let copies: Vec<_> = self.copies_of(void).map(|copy| copy.id.clone()).collect();
         for copy in copies {
-            self.with_existing_invoice(&copy, |ledger, copy| {
+            self.with_existing_invoice(&copy, |cx, copy| {
                 if account.copy.is_some() {
                     let awaited = awaited_by(copy, id, &account);
                     copy.change().extension.awaited_void_row = Some(awaited);
                 } else {
-                    ledger.change_money(copy, MoneyChangeCause::WaitEnded, |_, copy| {
+                    change_money(cx, copy, MoneyChangeCause::WaitEnded, |_, copy| {
                         copy.change().extension.awaited_void_row = None;
                         if is_lost {
                             copy.change().fail_after_loss_of(id);

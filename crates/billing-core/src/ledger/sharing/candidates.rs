@@ -14,8 +14,12 @@ use crate::command::RecordMoney;
 use crate::debt::{SharedPayment, Sharing};
 use crate::ids::{InvoiceId, Reference};
 use crate::ledger::Ledger;
-use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::legacy::branches::waits_for_any_excess;
+use crate::ledger::money::awaited::record_early;
+use crate::ledger::money::entries::record_entry;
+use crate::ledger::money::status::{MoneyChangeCause, change_money};
 use crate::ledger::query::listing::SearchKey;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::limits::{ENTRIES_MAX, LISTED_ASKED_MAX, LISTED_INVOICES_MAX};
@@ -45,9 +49,9 @@ impl Ledger {
             .unwrap_or(&record.invoice)
             .clone();
         let reply =
-            self.with_invoice_or_new(&record.invoice, |ledger, invoice| match &money.awaited {
-                Some(awaited) => ledger.record_early(invoice, &record, awaited),
-                None => ledger.record_entry(invoice, &record),
+            self.with_invoice_or_new(&record.invoice, |cx, invoice| match &money.awaited {
+                Some(awaited) => record_early(cx, invoice, &record, awaited),
+                None => record_entry(cx, invoice, &record),
             })?;
         if others.is_empty() || !record.kind.is_money_in() || !rule!(SharedPaymentReviewed) {
             return Ok(reply);
@@ -85,49 +89,55 @@ impl Ledger {
             invoice.change().offer_mut(id).listed = Some(asked);
         });
     }
+}
 
-    /// Notes a transfer or another program's payment for `follow_shared_payments`, because it may
-    /// overpay its invoice.
-    pub(crate) fn note_money_in(&mut self, invoice: &Invoice, payment: &Reference) {
-        let payment = (invoice.id.clone(), payment.clone());
-        self.context.money_in.push(payment);
+/// Notes a transfer or another program's payment for `follow_shared_payments`, because it may
+/// overpay its invoice.
+pub(crate) fn note_money_in(cx: &mut Context, invoice: &Invoice, payment: &Reference) {
+    let payment = (invoice.id.clone(), payment.clone());
+    cx.effects.money_in.push(payment);
+}
+
+/// Notes for `follow_shared_payments` that the money of an invoice with shared payments or a
+/// void row has changed. Ends its wait for the shares of other invoices once nothing is unpaid:
+/// a transfer of 50 may have paid this invoice of 50 meanwhile.
+pub(crate) fn follow_shared_change(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    account: &Account,
+) {
+    if invoice.extension.copy.is_some() {
+        cx.effects.sharing.insert(invoice.id.clone());
     }
-
-    /// Notes for `follow_shared_payments` that the money of an invoice with shared payments or a
-    /// void row has changed. Ends its wait for the shares of other invoices once nothing is unpaid:
-    /// a transfer of 50 may have paid this invoice of 50 meanwhile.
-    pub(crate) fn follow_shared_change(&mut self, invoice: &mut InvoiceHandle, account: &Account) {
-        if invoice.extension.copy.is_some() {
-            self.context.sharing.insert(invoice.id.clone());
-        }
-        let Some(sharing) = &invoice.extension.sharing else {
-            return;
-        };
-        let holders = sharing
-            .received
-            .iter()
-            .chain(&sharing.questions)
-            .map(|payment| &payment.0)
-            .chain([&invoice.id]);
-        self.context.sharing.extend(holders.cloned());
-        if invoice.share_question().is_some() && account.sums.lacking() == 0 {
-            let id = invoice.id.clone();
-            invoice
-                .change()
-                .change_sharing(|sharing| sharing.questions.retain(|(holder, _)| *holder == id));
-        }
+    let Some(sharing) = &invoice.extension.sharing else {
+        return;
+    };
+    let holders = sharing
+        .received
+        .iter()
+        .chain(&sharing.questions)
+        .map(|payment| &payment.0)
+        .chain([&invoice.id]);
+    cx.effects.sharing.extend(holders.cloned());
+    if invoice.share_question().is_some() && account.sums.lacking() == 0 {
+        let id = invoice.id.clone();
+        invoice
+            .change()
+            .change_sharing(|sharing| sharing.questions.retain(|(holder, _)| *holder == id));
     }
+}
 
+impl Ledger {
     /// Carries the effects of the last command to other invoices. Puts into REVIEW the related
     /// invoices that an overpayment may be meant for, passes disputes on to shares, and ends the
     /// reviews for payments with nothing left to split, and for void rows that are decided.
     pub(crate) fn follow_shared_payments(&mut self) {
-        for payment in std::mem::take(&mut self.context.money_in) {
+        for payment in std::mem::take(&mut self.cx.effects.money_in) {
             self.review_covered_invoices(&payment);
         }
         self.review_newly_due();
         // An invoice returns to this set only after a question or a part of a share has ended.
-        while let Some(holder) = self.context.sharing.pop_first() {
+        while let Some(holder) = self.cx.effects.sharing.pop_first() {
             self.follow_void_row(&holder);
             let sharing = self
                 .invoice(&holder)
@@ -145,7 +155,7 @@ impl Ledger {
     /// may be meant for it. For example, 130 are paid on an invoice of 80, and a card pays another
     /// one of 50. If the bank takes those 50 back, the customer's 50 too many may still pay it.
     fn review_newly_due(&mut self) {
-        for id in std::mem::take(&mut self.context.newly_due) {
+        for id in std::mem::take(&mut self.cx.effects.newly_due) {
             for payment in self.earlier_excesses(&id) {
                 self.review_if_covered(&id, &payment);
             }
@@ -176,7 +186,7 @@ impl Ledger {
         };
         let account = paid.account();
         let excess = account.sums.excess().min(paid.left_of(id));
-        let needed = if paid.payment_lists(id, other) || self.waits_for_any_excess(open) {
+        let needed = if paid.payment_lists(id, other) || waits_for_any_excess(&self.cx, open) {
             1
         } else {
             open.balance().due
@@ -290,8 +300,8 @@ impl Ledger {
         {
             return false;
         }
-        self.with_existing_invoice(id, |ledger, invoice| {
-            ledger.change_money(invoice, MoneyChangeCause::Other, |_, invoice| {
+        self.with_existing_invoice(id, |cx, invoice| {
+            change_money(cx, invoice, MoneyChangeCause::Other, |_, invoice| {
                 let sharing = invoice.change().extension.sharing.get_or_insert_default();
                 if !sharing.questions.contains(payment) && sharing.questions.len() < ENTRIES_MAX {
                     sharing.questions.push(payment.clone());
@@ -300,21 +310,23 @@ impl Ledger {
         });
         true
     }
+}
 
-    /// Ends the invoice's wait for the split of this payment. An invoice that is still open goes on
-    /// as before the review.
-    pub(super) fn end_split_review(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        payment: &RecordedPayment,
-    ) {
-        if invoice.awaits_split(payment) {
-            self.change_money(invoice, MoneyChangeCause::WaitEnded, |_, invoice| {
-                invoice.change().stop_awaiting(payment);
-            });
-        }
+/// Ends the invoice's wait for the split of this payment. An invoice that is still open goes on
+/// as before the review.
+pub(super) fn end_split_review(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    payment: &RecordedPayment,
+) {
+    if invoice.awaits_split(payment) {
+        change_money(cx, invoice, MoneyChangeCause::WaitEnded, |_, invoice| {
+            invoice.change().stop_awaiting(payment);
+        });
     }
+}
 
+impl Ledger {
     /// Ends the reviews for a payment that has nothing left to split, or that no other invoice
     /// waits for. For example, its excess of 50 was refunded, kept or given away.
     fn end_idle_questions(&mut self, payment: &RecordedPayment, lists_others: bool) {
@@ -332,9 +344,7 @@ impl Ledger {
             return;
         }
         for other in asked.iter().chain([holder]) {
-            self.with_existing_invoice(other, |ledger, invoice| {
-                ledger.end_split_review(invoice, payment)
-            });
+            self.with_existing_invoice(other, |cx, invoice| end_split_review(cx, invoice, payment));
         }
         self.with_existing_invoice(holder, |_, invoice| {
             let is_needed = |offer: &SharedPayment| offer.id != *id || lists_others || has_shares;
@@ -374,7 +384,7 @@ impl Invoice {
             || stated.is_some_and(|amount| amount != self.balance().owed)
     }
 
-    pub(crate) fn awaits_split(&self, payment: &RecordedPayment) -> bool {
+    pub(super) fn awaits_split(&self, payment: &RecordedPayment) -> bool {
         self.extension
             .sharing
             .iter()

@@ -3,5 +3,5 @@
 //! - `candidates.rs` finds the invoices that a payment may be meant for.
 //! - `splits.rs` moves a share, as an operator has decided.
 
-mod candidates;
+pub(super) mod candidates;
 pub(super) mod splits;

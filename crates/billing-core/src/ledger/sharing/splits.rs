@@ -6,7 +6,7 @@
 
 use billing_account::{Account, Line};
 
-use super::candidates::RecordedPayment;
+use super::candidates::{RecordedPayment, end_split_review};
 use crate::audit::AuditEvent;
 use crate::command::{RecordEntry, SplitPayment};
 use crate::debt::Awaited;
@@ -14,7 +14,10 @@ use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, FencingToken, InvoiceId, Reference};
 use crate::journal::{FactKind, Origin, Posting};
 use crate::ledger::Ledger;
-use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::money::entries::{audit_entry, posting_of, record_money_in};
+use crate::ledger::money::status::{MoneyChangeCause, append_fact, append_from, change_money};
+use crate::ledger::money::undo::audit_correction;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::limits::FACTS_MAX;
@@ -92,7 +95,7 @@ impl Ledger {
         let is_other_entry = known
             .is_some_and(|line| line.posting.share_of.as_ref() != Some(&from.id))
             || (known.is_none() && to.is_some_and(|to| to.struck(id)));
-        let is_change = known.is_some() && self.context.origin != Origin::Operator;
+        let is_change = known.is_some() && self.cx.origin != Origin::Operator;
         if is_other_entry || is_change {
             return Err(invalid(
                 "to_invoice_id",
@@ -104,7 +107,7 @@ impl Ledger {
             matches!(kind, FactKind::Split { payment, to, amount: earlier }
                 if payment == id && *to == split.to && *earlier == amount)
         };
-        if from.journal().iter().any(|fact| is_earlier(&fact.kind)) && !self.context.act.confirmed {
+        if from.journal().iter().any(|fact| is_earlier(&fact.kind)) && !self.cx.act.confirmed {
             return Err(invalid(
                 "confirmed",
                 "true: this split was corrected or undone",
@@ -152,12 +155,14 @@ impl Ledger {
             to: to.clone(),
             amount,
         };
-        self.append_audit(what, Some(holder), FencingToken::NONE, None);
-        self.with_existing_invoice(holder, |ledger, invoice| {
-            ledger.change_money(invoice, cause, |ledger, invoice| {
+        self.cx
+            .append_audit(what, Some(holder), FencingToken::NONE, None);
+        self.with_existing_invoice(holder, |cx, invoice| {
+            change_money(cx, invoice, cause, |cx, invoice| {
                 let payment = id.clone();
                 let to = to.clone();
-                ledger.append_fact(
+                append_fact(
+                    cx,
                     invoice,
                     FactKind::Split {
                         payment,
@@ -168,9 +173,7 @@ impl Ledger {
                 invoice.change().offer_mut(id);
             });
         });
-        let _ = self.with_invoice(to, |ledger, invoice| {
-            ledger.end_split_review(invoice, payment)
-        });
+        let _ = self.with_invoice(to, |cx, invoice| end_split_review(cx, invoice, payment));
         if amount > 0 {
             self.record_share(payment, to, amount);
         }
@@ -197,19 +200,19 @@ impl Ledger {
             test: whole.posting.test,
             amount: AmountMinor::new(amount).ok(),
             share_of: Some(holder.clone()),
-            ..self.posting(&RecordEntry::new(to, id, EntryKind::Transfer))
+            ..posting_of(&self.cx, &RecordEntry::new(to, id, EntryKind::Transfer))
         };
         let awaited = Awaited {
             customer: from.submission.as_ref().map(|debt| debt.customer.clone()),
             ..Awaited::default()
         };
-        self.with_invoice_or_new(to, |ledger, invoice| {
+        self.with_invoice_or_new(to, |cx, invoice| {
             if invoice.account().book.line(id).is_some() {
                 return;
             }
             invoice.change().await_debt(&awaited);
             // `check_split` has made its checks.
-            let _ = ledger.record_money_in(invoice, share, None);
+            let _ = record_money_in(cx, invoice, share, None);
             invoice
                 .change()
                 .change_sharing(|sharing| sharing.received.push(payment.clone()));
@@ -241,146 +244,147 @@ impl Ledger {
             let kept = amount.min(not_lost);
             available -= amount;
             not_lost -= kept;
-            let _ = self.with_invoice(&to, |ledger, invoice| {
+            let _ = self.with_invoice(&to, |cx, invoice| {
                 let share = WantedShare {
                     holder: &account,
                     payment,
                     amount,
                     lost: amount - kept,
                 };
-                ledger.update_share(invoice, &share, cause);
+                update_share(cx, invoice, &share, cause);
             });
         }
     }
+}
 
-    fn update_share(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        wanted: &WantedShare<'_>,
-        cause: MoneyChangeCause,
-    ) {
-        let account = invoice.account();
-        let Some(share) = account.book.line(wanted.payment.id()) else {
-            return;
-        };
-        // If another entry has the dispute's id, the share cannot take its part, and is given up.
-        let is_taken = |dispute: &Line| {
-            let own = account.book.line(dispute.id());
-            dispute.is_dispute() && own.is_some_and(|own| own.kind() != dispute.kind())
-        };
-        let is_blocked = wanted.lost > 0 && wanted.holder.book.returns_of(share.id()).any(is_taken);
-        let amount = if is_blocked { 0 } else { wanted.amount };
-        let wanted = WantedShare { amount, ..*wanted };
-        let mut facts = Vec::new();
-        facts.extend(wanted.undo_of_removal(share, cause));
-        facts.extend(wanted.change_of_amount(share, cause));
-        if amount > 0 {
-            facts.extend(self.changes_of_disputes(&account, &wanted));
-        }
-        // Each change queues the payment again. The limit ends that, even after a bug in these rules.
-        if facts.is_empty() || invoice.journal().len() >= 2 * FACTS_MAX {
-            return;
-        }
-        self.change_money(invoice, cause, |ledger, invoice| {
-            for fact in facts {
-                ledger.audit_share_fact(invoice, &fact);
-                ledger.append_from(Origin::Ledger, invoice, fact);
-            }
-        });
+fn update_share(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    wanted: &WantedShare<'_>,
+    cause: MoneyChangeCause,
+) {
+    let account = invoice.account();
+    let Some(share) = account.book.line(wanted.payment.id()) else {
+        return;
+    };
+    // If another entry has the dispute's id, the share cannot take its part, and is given up.
+    let is_taken = |dispute: &Line| {
+        let own = account.book.line(dispute.id());
+        dispute.is_dispute() && own.is_some_and(|own| own.kind() != dispute.kind())
+    };
+    let is_blocked = wanted.lost > 0 && wanted.holder.book.returns_of(share.id()).any(is_taken);
+    let amount = if is_blocked { 0 } else { wanted.amount };
+    let wanted = WantedShare { amount, ..*wanted };
+    let mut facts = Vec::new();
+    facts.extend(wanted.undo_of_removal(share, cause));
+    facts.extend(wanted.change_of_amount(share, cause));
+    if amount > 0 {
+        facts.extend(changes_of_disputes(cx, &account, &wanted));
     }
-
-    /// Returns the facts that give a share its part of the payment's disputes, lost and open. The
-    /// lost part stands under the id of the newest dispute.
-    fn changes_of_disputes(&self, account: &Account, wanted: &WantedShare<'_>) -> Vec<FactKind> {
-        let id = wanted.payment.id();
-        let at = self.wall_earliest();
-        let reversed = |entry: &Reference| FactKind::Reversed {
-            entry: entry.clone(),
-            at,
-        };
-        let mut facts = Vec::new();
-        let copies: Vec<&Line> = account
-            .book
-            .lines
-            .iter()
-            .filter(|line| line.is_dispute() && line.kind().payment() == Some(id))
-            .filter(|line| line.void.is_none() && wanted.holder.book.line(line.id()).is_some())
-            .collect();
-        let recorded: u64 = copies
-            .iter()
-            .filter_map(|line| line.posting.amount)
-            .map(AmountMinor::get)
-            .sum();
-        let newest = wanted
-            .holder
-            .book
-            .returns_of(id)
-            .filter(|line| line.is_dispute())
-            .last();
-        let lost = newest.zip(AmountMinor::new(wanted.lost).ok());
-        let lacks_newest =
-            lost.is_some_and(|(newest, _)| copies.iter().all(|line| line.id() != newest.id()));
-        if recorded != wanted.lost || lacks_newest {
-            let is_replaced =
-                |line: &&&Line| lost.is_none_or(|(newest, _)| newest.id() != line.id());
-            facts.extend(
-                copies
-                    .iter()
-                    .filter(is_replaced)
-                    .map(|line| reversed(line.id())),
-            );
-            if let Some((dispute, amount)) = lost {
-                let is_new = account.book.line(dispute.id()).is_none();
-                if is_new {
-                    facts.push(FactKind::Entry(Box::new(Posting {
-                        amount: Some(amount),
-                        ..dispute.posting.clone()
-                    })));
-                }
-                if !is_new || account.book.is_void(dispute.id()) {
-                    let entry = dispute.id().clone();
-                    let date = dispute.posting.date;
-                    facts.push(FactKind::Corrected {
-                        entry,
-                        amount,
-                        date,
-                    });
-                }
-            }
-        }
-        let open = &wanted.holder.book.open_disputes;
-        for dispute in open.iter().filter(|dispute| dispute.payment == *id) {
-            let is_known = account.book.open_disputes.contains(dispute)
-                || account.book.line(&dispute.id).is_some()
-                || account.book.is_void(&dispute.id);
-            if !is_known {
-                facts.push(FactKind::DisputeOpened(Box::new(dispute.clone())));
-            }
-        }
-        for dispute in account
-            .book
-            .open_disputes
-            .iter()
-            .filter(|dispute| dispute.payment == *id)
-        {
-            let is_lost = lost.is_some_and(|(newest, _)| *newest.id() == dispute.id);
-            if !open.contains(dispute) && !is_lost {
-                facts.push(reversed(&dispute.id));
-            }
-        }
-        facts
+    // Each change queues the payment again. The limit ends that, even after a bug in these rules.
+    if facts.is_empty() || invoice.journal().len() >= 2 * FACTS_MAX {
+        return;
     }
+    change_money(cx, invoice, cause, |cx, invoice| {
+        for fact in facts {
+            audit_share_fact(cx, invoice, &fact);
+            append_from(cx, Origin::Ledger, invoice, fact);
+        }
+    });
+}
 
-    fn audit_share_fact(&mut self, invoice: &Invoice, fact: &FactKind) {
-        match fact {
-            FactKind::Entry(dispute) => self.audit_entry(invoice, dispute),
-            FactKind::Corrected { entry, amount, .. } => {
-                self.audit_correction(invoice, entry, *amount, None)
+/// Returns the facts that give a share its part of the payment's disputes, lost and open. The
+/// lost part stands under the id of the newest dispute.
+fn changes_of_disputes(cx: &Context, account: &Account, wanted: &WantedShare<'_>) -> Vec<FactKind> {
+    let id = wanted.payment.id();
+    let at = cx.wall_earliest();
+    let reversed = |entry: &Reference| FactKind::Reversed {
+        entry: entry.clone(),
+        at,
+    };
+    let mut facts = Vec::new();
+    let copies: Vec<&Line> = account
+        .book
+        .lines
+        .iter()
+        .filter(|line| line.is_dispute() && line.kind().payment() == Some(id))
+        .filter(|line| line.void.is_none() && wanted.holder.book.line(line.id()).is_some())
+        .collect();
+    let recorded: u64 = copies
+        .iter()
+        .filter_map(|line| line.posting.amount)
+        .map(AmountMinor::get)
+        .sum();
+    let newest = wanted
+        .holder
+        .book
+        .returns_of(id)
+        .filter(|line| line.is_dispute())
+        .last();
+    let lost = newest.zip(AmountMinor::new(wanted.lost).ok());
+    let lacks_newest =
+        lost.is_some_and(|(newest, _)| copies.iter().all(|line| line.id() != newest.id()));
+    if recorded != wanted.lost || lacks_newest {
+        let is_replaced = |line: &&&Line| lost.is_none_or(|(newest, _)| newest.id() != line.id());
+        facts.extend(
+            copies
+                .iter()
+                .filter(is_replaced)
+                .map(|line| reversed(line.id())),
+        );
+        if let Some((dispute, amount)) = lost {
+            let is_new = account.book.line(dispute.id()).is_none();
+            if is_new {
+                facts.push(FactKind::Entry(Box::new(Posting {
+                    amount: Some(amount),
+                    ..dispute.posting.clone()
+                })));
             }
-            _ => {}
+            if !is_new || account.book.is_void(dispute.id()) {
+                let entry = dispute.id().clone();
+                let date = dispute.posting.date;
+                facts.push(FactKind::Corrected {
+                    entry,
+                    amount,
+                    date,
+                });
+            }
         }
     }
+    let open = &wanted.holder.book.open_disputes;
+    for dispute in open.iter().filter(|dispute| dispute.payment == *id) {
+        let is_known = account.book.open_disputes.contains(dispute)
+            || account.book.line(&dispute.id).is_some()
+            || account.book.is_void(&dispute.id);
+        if !is_known {
+            facts.push(FactKind::DisputeOpened(Box::new(dispute.clone())));
+        }
+    }
+    for dispute in account
+        .book
+        .open_disputes
+        .iter()
+        .filter(|dispute| dispute.payment == *id)
+    {
+        let is_lost = lost.is_some_and(|(newest, _)| *newest.id() == dispute.id);
+        if !open.contains(dispute) && !is_lost {
+            facts.push(reversed(&dispute.id));
+        }
+    }
+    facts
+}
 
+fn audit_share_fact(cx: &mut Context, invoice: &Invoice, fact: &FactKind) {
+    match fact {
+        FactKind::Entry(dispute) => audit_entry(cx, invoice, dispute),
+        FactKind::Corrected { entry, amount, .. } => {
+            audit_correction(cx, invoice, entry, *amount, None)
+        }
+        _ => {}
+    }
+}
+
+impl Ledger {
     /// After an undo or a correction, asks again about the invoices that this payment may be meant
     /// for, unless an operator's answer stands.
     pub(crate) fn review_split_again(&mut self, payment: &RecordedPayment) {
@@ -388,7 +392,7 @@ impl Ledger {
         let Some(account) = self.invoice(holder).map(Invoice::account) else {
             return;
         };
-        self.context.money_in.push(payment.clone());
+        self.cx.effects.money_in.push(payment.clone());
         let listed = self
             .offer(holder, id)
             .and_then(|offer| offer.listed.clone());

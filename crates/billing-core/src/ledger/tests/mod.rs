@@ -13,7 +13,10 @@ use std::sync::Arc;
 use billing_leases::Proof;
 
 use self::damage::in_slot;
+use super::attempt::attempts::open_attempt;
+use super::lease::holders::end_lease_by_command;
 use super::query::reads::InvoiceFilter;
+use super::record::audit_log::AuditLog;
 use super::record::state::{Invoice, Phase};
 use super::*;
 use crate::audit::{CHAIN_START, chain_hash, verify_chain};
@@ -263,7 +266,7 @@ fn i2_detects_leases_sessions_queues_and_indexes_that_disagree() {
     detects_in("leased", "I2", |invoice| invoice.phase = Phase::Failed);
     detects("I2", |ledger| {
         // Its waiters are not served.
-        ledger.with_existing_invoice(&id("leased"), Ledger::end_lease_by_command);
+        ledger.with_existing_invoice(&id("leased"), end_lease_by_command);
     });
     let without_queue = in_slot(|_| {});
     detects_in("leased", "I2", without_queue);
@@ -301,7 +304,7 @@ fn i3_detects_a_token_that_was_never_granted_or_belongs_to_two_leases() {
 
 #[test]
 fn i4_detects_a_missed_deadline_and_a_time_that_went_back() {
-    detects("I4", |ledger| ledger.scalars.now = ClusterTime(400_000));
+    detects("I4", |ledger| ledger.cx.scalars.now = ClusterTime(400_000));
     let ledger = busy();
     assert_eq!(
         ledger
@@ -362,7 +365,7 @@ fn i6_detects_a_second_attempt_beside_an_open_one() {
         terms,
     };
     let _ = ledger.on_record(&begin.invoice, &begin, |ledger, invoice, begin| {
-        ledger.open_attempt(invoice, begin, AmountMinor::new(1).unwrap())
+        open_attempt(ledger, invoice, begin, AmountMinor::new(1).unwrap())
     });
 }
 
@@ -548,7 +551,7 @@ fn a_change_anywhere_in_the_audit_log_is_found() {
         (anchor, records.len() as u64),
         (CHAIN_START, ledger.audit_last_index())
     );
-    assert_eq!(verify_chain(&records, anchor), Ok(ledger.audit.head()));
+    assert_eq!(verify_chain(&records, anchor), Ok(ledger.cx.audit.head()));
     for nth in 0..records.len() {
         let mut forged = records.clone();
         forged[nth].actor = text("somebody else");
@@ -654,7 +657,7 @@ fn a_search_without_results_reads_one_page_at_a_time() {
 
 #[test]
 fn the_audit_log_hashes_what_it_keeps() {
-    let record = busy().audit.get(7).unwrap();
+    let record = busy().cx.audit.get(7).unwrap();
     let mut log = AuditLog::starting_at(7, CHAIN_START);
     log.push(&record.fields(), usize::MAX);
     let kept = log.get(7).expect("it was just pushed");

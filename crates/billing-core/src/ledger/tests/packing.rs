@@ -98,7 +98,9 @@ fn an_invoice_that_a_rule_has_while_the_others_are_listed_is_listed_afterwards()
         let submission = invoice.change().submission.as_mut().unwrap();
         submission.amount = AmountMinor::new(700).unwrap();
     });
-    ledger.with_existing_invoice(&id("pending"), |ledger, _| ledger.list_changed());
+    billing_leases::Host::lend(&mut ledger, &id("pending"), |ledger, _| {
+        ledger.list_changed()
+    });
     ledger.list_changed();
     assert_eq!(ledger.check_invariants(), Ok(()));
 }

@@ -6,12 +6,18 @@
 //! owner and the customer that the debt is expected to have. A [`Question`] is the reason why an
 //! operator must review an entry.
 
-use super::rebalance::MoneyChangeCause;
+use super::commands::withdraw_invoice_v4;
+use super::entries::{record_entry_v4, record_kind_v4};
+use super::rebalance::{MoneyChangeCause, change_money_v4};
+use super::shares::note_money_in_v4;
 use crate::command::{CancelDebt, HoldInvoice, RecordEntry};
 use crate::debt::{Awaited, Owner};
 use crate::entry::EntryKind;
 use crate::ids::AmountMinor;
 use crate::ledger::Ledger;
+use crate::ledger::attempt::corrections::postpone_invoice;
+use crate::ledger::attempt::payments::check_entry;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::legacy_entry::{Entry, Question};
@@ -19,137 +25,135 @@ use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
 use crate::rule;
 
-impl Ledger {
-    /// Records an entry that may arrive before its invoice. If the debt is not stated yet, the
-    /// entry waits for it. For example, the customer transfers 30 before the application states 80.
-    /// Then 50 is due.
-    ///
-    /// The entry is marked for review if it expects another owner or customer than the earlier
-    /// ones. Refunds, disputes and the entries of a stated debt go to `record_entry_v4`.
-    pub(super) fn record_early_v4(
-        &mut self,
-        record: &RecordEntry,
-        awaited: &Awaited,
-    ) -> Result<Reply, Rejection> {
-        let known = self.invoice(&record.invoice);
-        if known.is_some_and(|invoice| invoice.submission.is_some())
-            || record.kind.payment().is_some()
-            || !rule!(MoneyWaitsForDebt)
-        {
-            return self.record_entry_v4(record);
-        }
-        self.check_entry(self.invoice(&record.invoice), record)?;
-        self.on_invoice_or_new(&record.invoice, record, |ledger, invoice, record| {
-            let before = invoice.extension.awaited.clone();
-            invoice.change().await_debt_v4(awaited);
-            if let Err(refused) = ledger.record_kind_v4(invoice, record) {
-                invoice.change().extension.awaited = before;
-                return Err(refused);
-            }
-            let fits = before.is_none_or(|before| before.fits(awaited));
-            ledger.change_money_v4(invoice, MoneyChangeCause::Other, |_, invoice| {
-                let is_cancelled = invoice.is_given_up_v4();
-                let entries = invoice.change().entries_mut_v4().iter_mut();
-                for entry in entries.filter(|entry| entry.id == record.id && !is_cancelled) {
-                    // A webhook may have reported the payment first, as an unexpected one.
-                    entry.question = (!fits).then_some(Question::OtherDebt);
-                }
-            });
-            invoice.status_reply()
-        })
+/// Records an entry that may arrive before its invoice. If the debt is not stated yet, the
+/// entry waits for it. For example, the customer transfers 30 before the application states 80.
+/// Then 50 is due.
+///
+/// The entry is marked for review if it expects another owner or customer than the earlier
+/// ones. Refunds, disputes and the entries of a stated debt go to `record_entry_v4`.
+pub(super) fn record_early_v4(
+    ledger: &mut Ledger,
+    record: &RecordEntry,
+    awaited: &Awaited,
+) -> Result<Reply, Rejection> {
+    let known = ledger.invoice(&record.invoice);
+    if known.is_some_and(|invoice| invoice.submission.is_some())
+        || record.kind.payment().is_some()
+        || !rule!(MoneyWaitsForDebt)
+    {
+        return record_entry_v4(ledger, record);
     }
-
-    /// Postpones an invoice like `postpone`, which ends the holder's lease, and stores a typed
-    /// reason. If the debt is not stated yet, notes which owner and customer it is expected to
-    /// have.
-    pub(crate) fn hold_v4(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        hold: &HoldInvoice,
-    ) -> Result<Reply, Rejection> {
-        self.postpone(invoice, &hold.postpone)?;
-        let changed = invoice.change();
-        changed.extension.stop_reason = Some(hold.stop_reason);
-        changed.await_debt_v4(&hold.awaited);
-        invoice.status_reply()
-    }
-
-    /// Cancels an invoice like `withdraw_invoice_v4`, and stores the worker's reason. With
-    /// `even_if_unknown`, an unknown id becomes CANCELLED, and stays so when its debt is stated.
-    pub(crate) fn cancel_debt_v4(&mut self, debt: &CancelDebt) -> Result<Reply, Rejection> {
-        let id = &debt.cancel.invoice;
-        if debt.even_if_unknown && self.invoice(id).is_none_or(Invoice::is_lease_only) {
-            let any = Awaited::default();
-            self.with_invoice_or_new(id, |_, invoice| invoice.change().await_debt_v4(&any));
+    check_entry(&ledger.cx, ledger.invoice(&record.invoice), record)?;
+    ledger.on_invoice_or_new(&record.invoice, record, |cx, invoice, record| {
+        let before = invoice.extension.awaited.clone();
+        invoice.change().await_debt_v4(awaited);
+        if let Err(refused) = record_kind_v4(cx, invoice, record) {
+            invoice.change().extension.awaited = before;
+            return Err(refused);
         }
-        self.on_invoice(id, debt, |ledger, invoice, debt| {
-            // A worker's reason must not replace an operator's decision.
-            let was_open = invoice.phase != Phase::Cancelled && !invoice.is_given_up_v4();
-            let reply = ledger.withdraw_invoice_v4(invoice, debt)?;
-            if was_open {
-                invoice.change().extension.stop_reason = debt.stop_reason;
-            }
-            Ok(reply)
-        })
-    }
-
-    /// Ends the invoice's wait for its debt, which has just been stated. If entries have arrived
-    /// before, the balance decides the status. Does nothing if the invoice did not wait.
-    pub(super) fn admit_early_entries_v4(&mut self, invoice: &mut InvoiceHandle) {
-        match (
-            invoice.extension.awaited.is_some(),
-            invoice.has_entries_v4(),
-        ) {
-            (true, true) => self.change_money_v4(invoice, MoneyChangeCause::Answer, |_, _| {}),
-            (true, false) => invoice.change().extension.awaited = None,
-            (false, _) => {}
-        }
-    }
-
-    /// Compares the entries that arrived early with the debt that is now stated. Gives an amount to
-    /// the entries without one, marks for review the entries that do not fit, and records an
-    /// unexplained shortfall. Notes the outside payments among them, whose excess may be meant for
-    /// other invoices. `change_money_v4` calls it once, after the first statement.
-    pub(super) fn match_early_entries_v4(&mut self, invoice: &mut InvoiceHandle) {
-        let changed = invoice.change();
-        let Some(awaited) = changed.extension.awaited.take() else {
-            return;
-        };
-        changed.size_entries_for_the_rest_v4();
-        changed.question_early_entries_v4(&awaited);
-        changed.open_gap_v4();
-        for entry in invoice.entries_v4().iter() {
-            self.note_money_in_v4(invoice, entry);
-        }
-    }
-
-    /// Counts an early entry that is in review, because an operator says that it belongs to this
-    /// debt. A transfer of 30 then leaves 50 of 80 due. Refused unless the debt is stated, and the
-    /// entry has an amount in its currency.
-    pub(crate) fn confirm_early_entry_v4(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        entry: &Entry,
-    ) -> Result<(), Rejection> {
-        let currency = invoice
-            .submission
-            .as_ref()
-            .map(|submission| submission.currency);
-        if currency.is_none() || entry.amount.is_none() || entry.currency.or(currency) != currency {
-            let bound = "that of an entry with an amount in the currency of a stated debt";
-            return Err(invalid("reference", bound));
-        }
-        self.change_money_v4(invoice, MoneyChangeCause::Answer, |_, invoice| {
-            let changed = invoice.change();
-            for known in changed.entries_mut_v4().iter_mut() {
-                known.question.take_if(|_| known.id == entry.id);
-            }
-            if entry.own {
-                changed.open_gap_v4();
+        let fits = before.is_none_or(|before| before.fits(awaited));
+        change_money_v4(cx, invoice, MoneyChangeCause::Other, |_, invoice| {
+            let is_cancelled = invoice.is_given_up_v4();
+            let entries = invoice.change().entries_mut_v4().iter_mut();
+            for entry in entries.filter(|entry| entry.id == record.id && !is_cancelled) {
+                // A webhook may have reported the payment first, as an unexpected one.
+                entry.question = (!fits).then_some(Question::OtherDebt);
             }
         });
-        Ok(())
+        invoice.status_reply()
+    })
+}
+
+/// Postpones an invoice like `postpone`, which ends the holder's lease, and stores a typed
+/// reason. If the debt is not stated yet, notes which owner and customer it is expected to
+/// have.
+pub(super) fn hold_v4(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    hold: &HoldInvoice,
+) -> Result<Reply, Rejection> {
+    postpone_invoice(cx, invoice, &hold.postpone)?;
+    let changed = invoice.change();
+    changed.extension.stop_reason = Some(hold.stop_reason);
+    changed.await_debt_v4(&hold.awaited);
+    invoice.status_reply()
+}
+
+/// Cancels an invoice like `withdraw_invoice_v4`, and stores the worker's reason. With
+/// `even_if_unknown`, an unknown id becomes CANCELLED, and stays so when its debt is stated.
+pub(super) fn cancel_debt_v4(ledger: &mut Ledger, debt: &CancelDebt) -> Result<Reply, Rejection> {
+    let id = &debt.cancel.invoice;
+    if debt.even_if_unknown && ledger.invoice(id).is_none_or(Invoice::is_lease_only) {
+        let any = Awaited::default();
+        ledger.with_invoice_or_new(id, |_, invoice| invoice.change().await_debt_v4(&any));
     }
+    ledger.on_invoice(id, debt, |cx, invoice, debt| {
+        // A worker's reason must not replace an operator's decision.
+        let was_open = invoice.phase != Phase::Cancelled && !invoice.is_given_up_v4();
+        let reply = withdraw_invoice_v4(cx, invoice, debt)?;
+        if was_open {
+            invoice.change().extension.stop_reason = debt.stop_reason;
+        }
+        Ok(reply)
+    })
+}
+
+/// Ends the invoice's wait for its debt, which has just been stated. If entries have arrived
+/// before, the balance decides the status. Does nothing if the invoice did not wait.
+pub(super) fn admit_early_entries_v4(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    match (
+        invoice.extension.awaited.is_some(),
+        invoice.has_entries_v4(),
+    ) {
+        (true, true) => change_money_v4(cx, invoice, MoneyChangeCause::Answer, |_, _| {}),
+        (true, false) => invoice.change().extension.awaited = None,
+        (false, _) => {}
+    }
+}
+
+/// Compares the entries that arrived early with the debt that is now stated. Gives an amount to
+/// the entries without one, marks for review the entries that do not fit, and records an
+/// unexplained shortfall. Notes the outside payments among them, whose excess may be meant for
+/// other invoices. `change_money_v4` calls it once, after the first statement.
+pub(super) fn match_early_entries_v4(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    let changed = invoice.change();
+    let Some(awaited) = changed.extension.awaited.take() else {
+        return;
+    };
+    changed.size_entries_for_the_rest_v4();
+    changed.question_early_entries_v4(&awaited);
+    changed.open_gap_v4();
+    for entry in invoice.entries_v4().iter() {
+        note_money_in_v4(cx, invoice, entry);
+    }
+}
+
+/// Counts an early entry that is in review, because an operator says that it belongs to this
+/// debt. A transfer of 30 then leaves 50 of 80 due. Refused unless the debt is stated, and the
+/// entry has an amount in its currency.
+pub(super) fn confirm_early_entry_v4(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    entry: &Entry,
+) -> Result<(), Rejection> {
+    let currency = invoice
+        .submission
+        .as_ref()
+        .map(|submission| submission.currency);
+    if currency.is_none() || entry.amount.is_none() || entry.currency.or(currency) != currency {
+        let bound = "that of an entry with an amount in the currency of a stated debt";
+        return Err(invalid("reference", bound));
+    }
+    change_money_v4(cx, invoice, MoneyChangeCause::Answer, |_, invoice| {
+        let changed = invoice.change();
+        for known in changed.entries_mut_v4().iter_mut() {
+            known.question.take_if(|_| known.id == entry.id);
+        }
+        if entry.own {
+            changed.open_gap_v4();
+        }
+    });
+    Ok(())
 }
 
 impl Invoice {

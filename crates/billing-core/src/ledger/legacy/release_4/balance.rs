@@ -54,12 +54,12 @@ impl Invoice {
     }
 
     /// Whether an operator or the table has given up the unpaid rest.
-    pub(crate) fn is_given_up_v4(&self) -> bool {
+    pub(super) fn is_given_up_v4(&self) -> bool {
         self.is_cancelled_v4() || self.closed_by_v4().is_some()
     }
 
     /// Whether the last report has said that the row owes nothing.
-    pub(crate) fn has_closed_row_v4(&self) -> bool {
+    pub(super) fn has_closed_row_v4(&self) -> bool {
         let row = self.extension.row.as_ref();
         row.is_some_and(|row| row.closed_by.is_some())
     }
@@ -118,7 +118,7 @@ impl Invoice {
     }
 
     /// Whether the table counts this payment.
-    pub(crate) fn is_counted_v4(&self, payment: &Reference) -> bool {
+    pub(super) fn is_counted_v4(&self, payment: &Reference) -> bool {
         let row = self.extension.row.as_ref();
         row.is_some_and(|row| {
             row.closed_by
@@ -313,7 +313,7 @@ impl Invoice {
     }
 
     /// Whether all that is unclear is if the row's amount counts a dispute.
-    pub(crate) fn questions_only_disputes_v4(&self) -> bool {
+    pub(super) fn questions_only_disputes_v4(&self) -> bool {
         let entries = self.extension.entries.as_deref().unwrap_or_default();
         let mut in_question = entries
             .iter()

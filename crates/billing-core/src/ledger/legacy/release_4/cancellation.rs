@@ -16,7 +16,7 @@ impl Invoice {
 
     /// Records that the merchant waives the unpaid rest. For a record without entries, the caller
     /// sets the phase or withdraws the attempt instead.
-    pub(crate) fn give_up_rest_v4(&mut self, by_row: bool) {
+    pub(super) fn give_up_rest_v4(&mut self, by_row: bool) {
         if self.has_entries_v4() {
             let sums = self.sums_v4();
             let kept = if self.awaits_debt() {

@@ -11,79 +11,80 @@ mod cancellation;
 mod commands;
 mod debts;
 mod entries;
-mod next_step;
-mod rebalance;
-mod rows;
-mod shares;
-
-pub(super) use rebalance::MoneyChangeCause;
-pub(super) use rows::check_bounds;
+pub(super) mod next_step;
+pub(super) mod rebalance;
+pub(super) mod rows;
+pub(super) mod shares;
 
 use crate::command::{AttemptOutcome, Command, Resolution, StateDebt};
 use crate::debt::Owner;
 use crate::ledger::Ledger;
+use crate::ledger::attempt::settle::check_key;
 use crate::rejection::Rejection;
 use crate::reply::Reply;
+use awaited::{cancel_debt_v4, hold_v4};
+use commands::{
+    cancel_v4, mark_paid_v4, record_charge_v4, request_charge_v4, requeue_v4, resolve_charged_v4,
+    retry_v4, retry_with_default_method_v4, withdraw_invoice_v4,
+};
+use debts::{state_debt_v4, submit_v4};
+use entries::{record_entry_v4, strike_entry_v4};
+use rows::report_row_v4;
+use shares::{record_money_v4, split_payment_v4};
 
-impl Ledger {
-    /// Runs a command under the rules of release 4. Leases and attempts share today's code.
-    pub(super) fn run_release_4(&mut self, command: &Command) -> Result<Reply, Rejection> {
-        match command {
-            Command::RecordEntry(record) => self.record_entry_v4(record),
-            Command::ReportRow(report) => self.report_row_v4(report),
-            Command::RecordMoney(money) => self.record_money_v4(money),
-            Command::SplitPayment(split) => self.split_payment_v4(split),
-            Command::StateDebt(debt) => self.state_debt_v4(debt),
-            Command::SubmitInvoice(submit) => self.submit_v4(submit),
-            Command::SubmitOrCorrect(submit) => {
-                self.state_debt_v4(&StateDebt::new(submit.clone(), Owner::Operator))
-            }
-            Command::CancelDebt(debt) => self.cancel_debt_v4(debt),
-            Command::HoldInvoice(hold) => {
-                self.on_record(&hold.postpone.invoice, hold, Self::hold_v4)
-            }
-            Command::RetryInvoice(retry) => self.on_invoice(&retry.invoice, retry, Self::retry_v4),
-            Command::RetryWithDefaultMethod(retry) => {
-                self.on_invoice(&retry.invoice, retry, Self::retry_with_default_method_v4)
-            }
-            Command::MarkInvoicePaid(mark) => {
-                self.on_invoice(&mark.invoice, mark, Self::mark_paid_v4)
-            }
-            Command::WithdrawInvoice(cancel) => {
-                self.on_invoice(&cancel.invoice, &cancel.into(), Self::withdraw_invoice_v4)
-            }
-            Command::StrikePayment(strike) => {
-                self.on_invoice(&strike.invoice, strike, Self::strike_entry_v4)
-            }
-            Command::CancelInvoice(cancel) => {
-                self.on_invoice(&cancel.invoice, &cancel.into(), Self::cancel_v4)
-            }
-            Command::RequeueInvoice(requeue) => {
-                self.on_invoice(&requeue.invoice, requeue, Self::requeue_v4)
-            }
-            Command::RequestCharge(request) => self.request_charge_v4(request, None),
-            Command::RequestAmount(exact) => {
-                self.request_charge_v4(&exact.request, Some(exact.amount))
-            }
-            Command::SettleCharge(settle) => match &settle.outcome {
-                AttemptOutcome::Charged(charged) | AttemptOutcome::LookedUp(Some(charged)) => {
-                    self.check_key(&settle.invoice, &settle.key)?;
-                    self.with_invoice_or_new(&settle.invoice, |ledger, invoice| {
-                        ledger.record_charge_v4(invoice, settle.key.number, settle.token, charged)
-                    })
-                }
-                _ => self.run_rule(command),
-            },
-            Command::ResolveCharge(resolve) => match &resolve.verdict {
-                Resolution::Charged(charged) => {
-                    self.check_key(&resolve.invoice, &resolve.key)?;
-                    self.with_invoice_or_new(&resolve.invoice, |ledger, invoice| {
-                        ledger.resolve_charged_v4(invoice, resolve, charged)
-                    })
-                }
-                Resolution::NotCharged => self.run_rule(command),
-            },
-            _ => self.run_rule(command),
+/// Runs a command under the rules of release 4. Leases and attempts share today's code.
+pub(super) fn run_release_4(ledger: &mut Ledger, command: &Command) -> Result<Reply, Rejection> {
+    match command {
+        Command::RecordEntry(record) => record_entry_v4(ledger, record),
+        Command::ReportRow(report) => report_row_v4(ledger, report),
+        Command::RecordMoney(money) => record_money_v4(ledger, money),
+        Command::SplitPayment(split) => split_payment_v4(ledger, split),
+        Command::StateDebt(debt) => state_debt_v4(ledger, debt),
+        Command::SubmitInvoice(submit) => submit_v4(ledger, submit),
+        Command::SubmitOrCorrect(submit) => {
+            state_debt_v4(ledger, &StateDebt::new(submit.clone(), Owner::Operator))
         }
+        Command::CancelDebt(debt) => cancel_debt_v4(ledger, debt),
+        Command::HoldInvoice(hold) => ledger.on_record(&hold.postpone.invoice, hold, hold_v4),
+        Command::RetryInvoice(retry) => ledger.on_invoice(&retry.invoice, retry, retry_v4),
+        Command::RetryWithDefaultMethod(retry) => {
+            ledger.on_invoice(&retry.invoice, retry, retry_with_default_method_v4)
+        }
+        Command::MarkInvoicePaid(mark) => ledger.on_invoice(&mark.invoice, mark, mark_paid_v4),
+        Command::WithdrawInvoice(cancel) => {
+            ledger.on_invoice(&cancel.invoice, &cancel.into(), withdraw_invoice_v4)
+        }
+        Command::StrikePayment(strike) => {
+            ledger.on_invoice(&strike.invoice, strike, strike_entry_v4)
+        }
+        Command::CancelInvoice(cancel) => {
+            ledger.on_invoice(&cancel.invoice, &cancel.into(), cancel_v4)
+        }
+        Command::RequeueInvoice(requeue) => {
+            ledger.on_invoice(&requeue.invoice, requeue, requeue_v4)
+        }
+        Command::RequestCharge(request) => request_charge_v4(ledger, request, None),
+        Command::RequestAmount(exact) => {
+            request_charge_v4(ledger, &exact.request, Some(exact.amount))
+        }
+        Command::SettleCharge(settle) => match &settle.outcome {
+            AttemptOutcome::Charged(charged) | AttemptOutcome::LookedUp(Some(charged)) => {
+                check_key(&ledger.cx, &settle.invoice, &settle.key)?;
+                ledger.with_invoice_or_new(&settle.invoice, |cx, invoice| {
+                    record_charge_v4(cx, invoice, settle.key.number, settle.token, charged)
+                })
+            }
+            _ => ledger.run_rule(command),
+        },
+        Command::ResolveCharge(resolve) => match &resolve.verdict {
+            Resolution::Charged(charged) => {
+                check_key(&ledger.cx, &resolve.invoice, &resolve.key)?;
+                ledger.with_invoice_or_new(&resolve.invoice, |cx, invoice| {
+                    resolve_charged_v4(cx, invoice, resolve, charged)
+                })
+            }
+            Resolution::NotCharged => ledger.run_rule(command),
+        },
+        _ => ledger.run_rule(command),
     }
 }

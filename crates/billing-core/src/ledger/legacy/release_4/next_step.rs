@@ -1,104 +1,96 @@
 //! Says what a person must do next about an invoice. A refund comes last, because each entry that
 //! is still in review can change its sum. Changes nothing.
 
+use super::shares::invoices_awaiting_split_v4;
 use crate::debt::{InvoiceNextStep, NextStepKind};
 use crate::ids::{InvoiceId, Reference};
 use crate::ledger::Ledger;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::legacy_entry::Question;
 
-impl Ledger {
-    /// Returns what a person must do next about the invoice, or None if it needs no decision.
-    /// Outside REVIEW, that is only to state a missing debt, or to record the entries that explain
-    /// a gap. In REVIEW, the order is: state the debt, resolve the attempt, split a payment, decide
-    /// about an entry, refund.
-    pub(crate) fn next_step_v4(&self, invoice: &Invoice) -> Option<InvoiceNextStep> {
-        let step = |kind, entry: Option<&Reference>, amount, other: Option<&InvoiceId>| {
-            let entry = entry.cloned();
-            let other_invoice = other.cloned();
-            Some(InvoiceNextStep {
-                kind,
-                entry,
-                amount,
-                other_invoice,
-            })
-        };
-        let is_in_review = matches!(invoice.phase, Phase::Review(_));
-        let is_awaited = invoice.awaits_debt() && invoice.phase == Phase::Ready;
-        if is_awaited || (is_in_review && invoice.submission.is_none()) {
-            return step(NextStepKind::StateDebt, None, 0, None);
-        }
-        if !is_in_review {
-            let gap = invoice.extension.gap.map(|_| invoice.balance_v4().gap);
+/// Returns what a person must do next about the invoice, or None if it needs no decision.
+/// Outside REVIEW, that is only to state a missing debt, or to record the entries that explain
+/// a gap. In REVIEW, the order is: state the debt, resolve the attempt, split a payment, decide
+/// about an entry, refund.
+pub(crate) fn next_step_v4(ledger: &Ledger, invoice: &Invoice) -> Option<InvoiceNextStep> {
+    let step = |kind, entry: Option<&Reference>, amount, other: Option<&InvoiceId>| {
+        let entry = entry.cloned();
+        let other_invoice = other.cloned();
+        Some(InvoiceNextStep {
+            kind,
+            entry,
+            amount,
+            other_invoice,
+        })
+    };
+    let is_in_review = matches!(invoice.phase, Phase::Review(_));
+    let is_awaited = invoice.awaits_debt() && invoice.phase == Phase::Ready;
+    if is_awaited || (is_in_review && invoice.submission.is_none()) {
+        return step(NextStepKind::StateDebt, None, 0, None);
+    }
+    if !is_in_review {
+        let gap = invoice.extension.gap.map(|_| invoice.balance_v4().gap);
+        return step(
+            NextStepKind::RecordLostEntries,
+            None,
+            gap.filter(|gap| *gap > 0)?,
+            None,
+        );
+    }
+    if invoice.unresolved_attempt().is_some() {
+        return step(NextStepKind::ResolveAttempt, None, 0, None);
+    }
+    for offer in invoice.offers_v4() {
+        if let Some(other) = invoices_awaiting_split_v4(ledger, invoice, &offer.id).next() {
+            let lacking = other.sums_v4().lacking();
             return step(
-                NextStepKind::RecordLostEntries,
-                None,
-                gap.filter(|gap| *gap > 0)?,
-                None,
+                NextStepKind::SplitPayment,
+                Some(&offer.id),
+                lacking,
+                Some(&other.id),
             );
         }
-        if invoice.unresolved_attempt().is_some() {
-            return step(NextStepKind::ResolveAttempt, None, 0, None);
-        }
-        for offer in invoice.offers_v4() {
-            if let Some(other) = self.invoices_awaiting_split_v4(invoice, &offer.id).next() {
-                let lacking = other.sums_v4().lacking();
-                return step(
-                    NextStepKind::SplitPayment,
-                    Some(&offer.id),
-                    lacking,
-                    Some(&other.id),
-                );
+    }
+    let sums = invoice.sums_v4();
+    let entries = invoice.entries_v4();
+    if let Some((holder, payment)) = invoice.share_question() {
+        return step(
+            NextStepKind::TakeShare,
+            Some(payment),
+            sums.lacking(),
+            Some(holder),
+        );
+    }
+    let is_void =
+        invoice.has_closed_row_v4() && invoice.closing_v4().is_some_and(|closing| closing.is_void);
+    let to_refund = sums.balance.to_refund;
+    let asked = entries
+        .iter()
+        .filter(|entry| !entry.struck)
+        .filter_map(|entry| Some((entry, entry.question?)));
+    // The answer about a dispute is a requeue, so it comes after all others.
+    if let Some((entry, question)) = asked.min_by_key(|asked| asked.0.kind.payment().is_some()) {
+        let amount = invoice.amount_of_v4(entry);
+        let (kind, amount) = match question {
+            Question::Short => (NextStepKind::RecordLostEntries, sums.balance.due),
+            Question::AboveDebt if invoice.is_given_up_v4() || invoice.extension.row.is_some() => {
+                (NextStepKind::ConfirmOrStrike, amount)
             }
-        }
-        let sums = invoice.sums_v4();
-        let entries = invoice.entries_v4();
-        if let Some((holder, payment)) = invoice.share_question() {
-            return step(
-                NextStepKind::TakeShare,
-                Some(payment),
-                sums.lacking(),
-                Some(holder),
-            );
-        }
-        let is_void = invoice.has_closed_row_v4()
-            && invoice.closing_v4().is_some_and(|closing| closing.is_void);
-        let to_refund = sums.balance.to_refund;
-        let asked = entries
-            .iter()
-            .filter(|entry| !entry.struck)
-            .filter_map(|entry| Some((entry, entry.question?)));
-        // The answer about a dispute is a requeue, so it comes after all others.
-        if let Some((entry, question)) = asked.min_by_key(|asked| asked.0.kind.payment().is_some())
-        {
-            let amount = invoice.amount_of_v4(entry);
-            let (kind, amount) = match question {
-                Question::Short => (NextStepKind::RecordLostEntries, sums.balance.due),
-                Question::AboveDebt
-                    if invoice.is_given_up_v4() || invoice.extension.row.is_some() =>
-                {
-                    (NextStepKind::ConfirmOrStrike, amount)
-                }
-                Question::Uncounted if is_void && to_refund > 0 => {
-                    (NextStepKind::Refund, to_refund)
-                }
-                Question::AboveDebt => (NextStepKind::StateDebt, amount),
-                Question::Uncounted if entry.kind.is_money_in() => {
-                    (NextStepKind::ListPayment, amount)
-                }
-                Question::Uncounted => (NextStepKind::CheckDispute, amount),
-                Question::NotSubmitted
-                | Question::OtherSum
-                | Question::AttemptNotOpen
-                | Question::OtherDebt => (NextStepKind::ConfirmOrStrike, amount),
-            };
-            return step(kind, Some(&entry.id), amount, None);
-        }
-        let newest = invoice.charges.last().map(|charge| &charge.reference);
-        match (to_refund, newest) {
-            (0, None) => step(NextStepKind::ResolveAttempt, None, 0, None),
-            (0, Some(_)) => step(NextStepKind::ConfirmOrStrike, newest, sums.kept, None),
-            (amount, _) => step(NextStepKind::Refund, newest, amount, None),
-        }
+            Question::Uncounted if is_void && to_refund > 0 => (NextStepKind::Refund, to_refund),
+            Question::AboveDebt => (NextStepKind::StateDebt, amount),
+            Question::Uncounted if entry.kind.is_money_in() => (NextStepKind::ListPayment, amount),
+            Question::Uncounted => (NextStepKind::CheckDispute, amount),
+            Question::NotSubmitted
+            | Question::OtherSum
+            | Question::AttemptNotOpen
+            | Question::OtherDebt => (NextStepKind::ConfirmOrStrike, amount),
+        };
+        return step(kind, Some(&entry.id), amount, None);
+    }
+    let newest = invoice.charges.last().map(|charge| &charge.reference);
+    match (to_refund, newest) {
+        (0, None) => step(NextStepKind::ResolveAttempt, None, 0, None),
+        (0, Some(_)) => step(NextStepKind::ConfirmOrStrike, newest, sums.kept, None),
+        (amount, _) => step(NextStepKind::Refund, newest, amount, None),
     }
 }

@@ -1,12 +1,19 @@
 //! What follows when the money of an invoice changes: an attempt for the old amount is withdrawn,
 //! its provider object is marked for cancellation, and the balance decides the status.
 
+use super::awaited::match_early_entries_v4;
+use super::shares::note_shared_change_v4;
 use crate::audit::AuditEvent;
 use crate::debt::{ROW_CLOSED, StopReason};
 use crate::entry::{Closing, EntryKind};
 use crate::ids::{AmountMinor, Evidence, FencingToken, WallTime};
-use crate::ledger::Ledger;
+use crate::ledger::attempt::invoices::{close_invoice, put_in_review};
+use crate::ledger::attempt::payments::close_object;
+use crate::ledger::lease::holders::review_if_unanswered;
 use crate::ledger::legacy::Addition;
+use crate::ledger::money::status::raise_alarm;
+use crate::ledger::orders::requests::{after_attempt, end_request};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::legacy_entry::{Decision, Entry, Question};
@@ -27,7 +34,7 @@ pub(crate) enum MoneyChangeCause {
 impl Invoice {
     /// The stored entries. The first call stores what followed from the fields of release 2, so a
     /// rule must make it before it changes a payment, the phase or an attempt.
-    pub(crate) fn entries_mut_v4(&mut self) -> &mut Vec<Entry> {
+    pub(super) fn entries_mut_v4(&mut self) -> &mut Vec<Entry> {
         if !self.has_entries_v4() {
             self.extension.decision = self.decision_v4();
             self.extension.entries = Some(self.entries_v4().into_owned());
@@ -36,7 +43,7 @@ impl Invoice {
     }
 
     /// Ends each question about a dispute with the answer that the row's amount includes it.
-    pub(crate) fn count_disputes_in_question_v4(&mut self) {
+    pub(super) fn count_disputes_in_question_v4(&mut self) {
         let entries = self.extension.entries.iter_mut().flatten();
         for entry in entries.filter(|entry| !entry.kind.is_money_in()) {
             entry.loss_counted |= entry.question.take().is_some();
@@ -44,7 +51,7 @@ impl Invoice {
     }
 
     /// The whole amount is owed again, after a cancellation or a closed row.
-    pub(crate) fn owe_again_v4(&mut self) {
+    pub(super) fn owe_again_v4(&mut self) {
         // A worker must see that an operator has overruled its suspicion of a repeat.
         self.extension
             .stop_reason
@@ -67,7 +74,7 @@ impl Invoice {
     }
 
     /// Gives up the rest. [`StopReason::RowClosed`] also closes the row as a report does.
-    pub(crate) fn cancel_rest_v4(&mut self, reason: Option<StopReason>, at: WallTime) {
+    pub(super) fn cancel_rest_v4(&mut self, reason: Option<StopReason>, at: WallTime) {
         let had_failed = self.has_failed();
         let by_row = reason == Some(StopReason::RowClosed) && self.extension.row.is_some();
         self.extension.stop_reason = None;
@@ -216,170 +223,164 @@ impl Invoice {
     }
 }
 
-impl Ledger {
-    /// Runs `change` on the invoice's money, and then everything that follows from it.
-    pub(crate) fn change_money_v4(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        cause: MoneyChangeCause,
-        change: impl FnOnce(&mut Self, &mut InvoiceHandle),
-    ) {
-        invoice.change().entries_mut_v4();
-        if self.has(Addition::KeptPayments) {
-            invoice.change().name_kept_payments_v4();
+/// Runs `change` on the invoice's money, and then everything that follows from it.
+pub(super) fn change_money_v4(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    cause: MoneyChangeCause,
+    change: impl FnOnce(&mut Context, &mut InvoiceHandle),
+) {
+    invoice.change().entries_mut_v4();
+    if cx.has(Addition::KeptPayments) {
+        invoice.change().name_kept_payments_v4();
+    }
+    let due_before = invoice.balance_v4().due;
+    let disputed_before = invoice.kept_and_disputed_v4();
+    change(cx, invoice);
+    invoice.change().follow_kept_disputes_v4(disputed_before);
+    let is_first_statement = invoice.awaits_debt() && invoice.submission.is_some();
+    if is_first_statement {
+        match_early_entries_v4(cx, invoice);
+    }
+    invoice.change().narrow_gap_v4();
+    invoice.change().follow_reopened_row_v4();
+    invoice.change().question_disputes_of_paid_row_v4();
+    invoice.change().end_idle_entry_questions_v4();
+    note_shared_change_v4(cx, invoice);
+    invoice.change().end_idle_share_questions_v4();
+    invoice.change().assign_refunds_v4();
+    let balance = invoice.balance_v4();
+    let is_outdated = balance.due != due_before
+        || invoice.has_closed_row_v4()
+        || invoice.review_reason_v4(&balance).is_some();
+    if is_outdated && rule!(ChangedAmountWithdrawsAttempt) {
+        withdraw_outdated_v4(cx, invoice);
+        close_object(cx, invoice);
+    }
+    decide_by_balance_v4(cx, invoice, cause);
+    // The bank took our 80 back before the debt was stated again. Only an operator charges
+    // anew.
+    if is_first_statement && invoice.phase == Phase::Ready && balance.disputed > 0 {
+        close_invoice(cx, invoice, Phase::Failed, AuditEvent::Failed);
+    }
+    after_attempt(cx, invoice);
+    // A job has asked for 50, and a deposit of 30 comes first. No worker may charge it 20.
+    if invoice
+        .extension
+        .only_amount
+        .is_some_and(|amount| amount.get() != balance.due)
+    {
+        end_request(cx, invoice);
+    }
+}
+
+pub(super) fn withdraw_outdated_v4(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    let Some(attempt) = invoice
+        .unresolved_attempt()
+        .filter(|attempt| attempt.state == AttemptState::Open)
+    else {
+        return;
+    };
+    let number = Some(attempt.number);
+    invoice.change().slot.withdraw();
+    invoice.change().end_waits(cx.scalars.now);
+    let id = Some(&invoice.id);
+    cx.append_audit(AuditEvent::AttemptOutdated, id, FencingToken::NONE, number);
+}
+
+/// Sets the status of an invoice with entries. An unresolved attempt may still charge, so the
+/// decision waits for its end.
+pub(crate) fn decide_by_balance_v4(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    cause: MoneyChangeCause,
+) {
+    let sums = invoice.sums_v4();
+    let balance = sums.balance;
+    let phase = invoice.phase;
+    let is_unresolved = invoice.unresolved_attempt().is_some();
+    match invoice.review_reason_v4(&balance) {
+        Some(reason) if !is_unresolved || cause == MoneyChangeCause::Contradiction => {
+            return review_money_v4(cx, invoice, reason, cause);
         }
-        let due_before = invoice.balance_v4().due;
-        let disputed_before = invoice.kept_and_disputed_v4();
-        change(self, invoice);
-        invoice.change().follow_kept_disputes_v4(disputed_before);
-        let is_first_statement = invoice.awaits_debt() && invoice.submission.is_some();
-        if is_first_statement {
-            self.match_early_entries_v4(invoice);
-        }
-        invoice.change().narrow_gap_v4();
-        invoice.change().follow_reopened_row_v4();
-        invoice.change().question_disputes_of_paid_row_v4();
-        invoice.change().end_idle_entry_questions_v4();
-        self.note_shared_change_v4(invoice);
-        invoice.change().end_idle_share_questions_v4();
-        invoice.change().assign_refunds_v4();
-        let balance = invoice.balance_v4();
-        let is_outdated = balance.due != due_before
-            || invoice.has_closed_row_v4()
-            || invoice.review_reason_v4(&balance).is_some();
-        if is_outdated && rule!(ChangedAmountWithdrawsAttempt) {
-            self.withdraw_outdated_v4(invoice);
-            self.close_object(invoice);
-        }
-        self.decide_by_balance_v4(invoice, cause);
-        // The bank took our 80 back before the debt was stated again. Only an operator charges
-        // anew.
-        if is_first_statement && invoice.phase == Phase::Ready && balance.disputed > 0 {
-            self.close_invoice(invoice, Phase::Failed, AuditEvent::Failed);
-        }
-        self.after_attempt(invoice);
-        // A job has asked for 50, and a deposit of 30 comes first. No worker may charge it 20.
-        if invoice
-            .extension
-            .only_amount
-            .is_some_and(|amount| amount.get() != balance.due)
+        None if invoice.has_withdrawn_attempt()
+            && phase != Phase::Review(ReviewReason::Unanswered) =>
         {
-            self.end_request(invoice);
+            // A worker can end the attempt only outside of a review.
+            if phase != Phase::Ready {
+                close_invoice(
+                    cx,
+                    invoice,
+                    Phase::Ready,
+                    AuditEvent::Requeued { reason: None },
+                );
+            }
+            return review_if_unanswered(cx, invoice);
         }
+        Some(_) | None if is_unresolved => return review_if_unanswered(cx, invoice),
+        Some(_) | None => {}
     }
-
-    pub(super) fn withdraw_outdated_v4(&mut self, invoice: &mut InvoiceHandle) {
-        let Some(attempt) = invoice
-            .unresolved_attempt()
-            .filter(|attempt| attempt.state == AttemptState::Open)
-        else {
-            return;
-        };
-        let number = Some(attempt.number);
-        invoice.change().slot.withdraw();
-        invoice.change().end_waits(self.scalars.now);
-        let id = Some(&invoice.id);
-        self.append_audit(AuditEvent::AttemptOutdated, id, FencingToken::NONE, number);
+    let is_covered = match invoice.decision_v4() {
+        Some(Decision::Accepted { owed }) => sums.kept >= owed.min(sums.whole),
+        Some(Decision::Cancelled { .. }) | None => {
+            let gap = invoice.extension.gap.map_or(0, AmountMinor::get);
+            balance.owed > 0 && (balance.owed + gap >= sums.whole || invoice.is_paid_by_row_v4())
+        }
+    };
+    let is_closed = balance.due == 0 && invoice.submission.is_some();
+    let (next, what) = match phase {
+        _ if invoice.awaits_debt() && invoice.is_given_up_v4() => (
+            Phase::Cancelled,
+            AuditEvent::InvoiceCancelled { reason: None },
+        ),
+        _ if invoice.awaits_debt() => (Phase::Ready, AuditEvent::Requeued { reason: None }),
+        _ if is_closed && is_covered && !invoice.charges.is_empty() => {
+            invoice
+                .change()
+                .if_it_stays_settled_v4(Invoice::owe_again_v4);
+            (Phase::Paid, AuditEvent::Paid)
+        }
+        _ if is_closed => {
+            let by_row = match invoice.decision_v4() {
+                Some(Decision::Cancelled { by_row, .. }) => by_row,
+                Some(Decision::Accepted { .. }) | None => invoice.is_given_up_v4(),
+            };
+            let reason = Evidence::new(ROW_CLOSED).ok().filter(|_| by_row);
+            invoice
+                .change()
+                .if_it_stays_settled_v4(|invoice| invoice.give_up_rest_v4(by_row));
+            (Phase::Cancelled, AuditEvent::InvoiceCancelled { reason })
+        }
+        // No worker charges a row that says it is paid, or an invoice that had failed.
+        Phase::Ready if invoice.has_closed_row_v4() || invoice.had_failed_v4() => {
+            (Phase::Failed, AuditEvent::Failed)
+        }
+        Phase::Ready | Phase::Failed => return,
+        Phase::Review(_) if cause == MoneyChangeCause::Answer && !invoice.needs_operator_v4() => {
+            (Phase::Ready, AuditEvent::Requeued { reason: None })
+        }
+        // Money that was there is gone. Only an operator starts another charge.
+        Phase::Review(_) | Phase::Paid | Phase::Cancelled => (Phase::Failed, AuditEvent::Failed),
+    };
+    if next != phase {
+        close_invoice(cx, invoice, next, what);
     }
+}
 
-    /// Sets the status of an invoice with entries. An unresolved attempt may still charge, so the
-    /// decision waits for its end.
-    pub(crate) fn decide_by_balance_v4(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        cause: MoneyChangeCause,
-    ) {
-        let sums = invoice.sums_v4();
-        let balance = sums.balance;
-        let phase = invoice.phase;
-        let is_unresolved = invoice.unresolved_attempt().is_some();
-        match invoice.review_reason_v4(&balance) {
-            Some(reason) if !is_unresolved || cause == MoneyChangeCause::Contradiction => {
-                return self.review_money_v4(invoice, reason, cause);
-            }
-            None if invoice.has_withdrawn_attempt()
-                && phase != Phase::Review(ReviewReason::Unanswered) =>
-            {
-                // A worker can end the attempt only outside of a review.
-                if phase != Phase::Ready {
-                    self.close_invoice(
-                        invoice,
-                        Phase::Ready,
-                        AuditEvent::Requeued { reason: None },
-                    );
-                }
-                return self.review_if_unanswered(invoice);
-            }
-            Some(_) | None if is_unresolved => return self.review_if_unanswered(invoice),
-            Some(_) | None => {}
-        }
-        let is_covered = match invoice.decision_v4() {
-            Some(Decision::Accepted { owed }) => sums.kept >= owed.min(sums.whole),
-            Some(Decision::Cancelled { .. }) | None => {
-                let gap = invoice.extension.gap.map_or(0, AmountMinor::get);
-                balance.owed > 0
-                    && (balance.owed + gap >= sums.whole || invoice.is_paid_by_row_v4())
-            }
-        };
-        let is_closed = balance.due == 0 && invoice.submission.is_some();
-        let (next, what) = match phase {
-            _ if invoice.awaits_debt() && invoice.is_given_up_v4() => (
-                Phase::Cancelled,
-                AuditEvent::InvoiceCancelled { reason: None },
-            ),
-            _ if invoice.awaits_debt() => (Phase::Ready, AuditEvent::Requeued { reason: None }),
-            _ if is_closed && is_covered && !invoice.charges.is_empty() => {
-                invoice
-                    .change()
-                    .if_it_stays_settled_v4(Invoice::owe_again_v4);
-                (Phase::Paid, AuditEvent::Paid)
-            }
-            _ if is_closed => {
-                let by_row = match invoice.decision_v4() {
-                    Some(Decision::Cancelled { by_row, .. }) => by_row,
-                    Some(Decision::Accepted { .. }) | None => invoice.is_given_up_v4(),
-                };
-                let reason = Evidence::new(ROW_CLOSED).ok().filter(|_| by_row);
-                invoice
-                    .change()
-                    .if_it_stays_settled_v4(|invoice| invoice.give_up_rest_v4(by_row));
-                (Phase::Cancelled, AuditEvent::InvoiceCancelled { reason })
-            }
-            // No worker charges a row that says it is paid, or an invoice that had failed.
-            Phase::Ready if invoice.has_closed_row_v4() || invoice.had_failed_v4() => {
-                (Phase::Failed, AuditEvent::Failed)
-            }
-            Phase::Ready | Phase::Failed => return,
-            Phase::Review(_)
-                if cause == MoneyChangeCause::Answer && !invoice.needs_operator_v4() =>
-            {
-                (Phase::Ready, AuditEvent::Requeued { reason: None })
-            }
-            // Money that was there is gone. Only an operator starts another charge.
-            Phase::Review(_) | Phase::Paid | Phase::Cancelled => {
-                (Phase::Failed, AuditEvent::Failed)
-            }
-        };
-        if next != phase {
-            self.close_invoice(invoice, next, what);
-        }
+fn review_money_v4(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    reason: ReviewReason,
+    cause: MoneyChangeCause,
+) {
+    let is_news = matches!(
+        cause,
+        MoneyChangeCause::Payment | MoneyChangeCause::Contradiction
+    ) || !matches!(invoice.phase, Phase::Review(_));
+    if is_news && let Some(charge) = invoice.charges.last() {
+        raise_alarm(cx, &invoice.id, &charge.reference, reason);
     }
-
-    fn review_money_v4(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        reason: ReviewReason,
-        cause: MoneyChangeCause,
-    ) {
-        let is_news = matches!(
-            cause,
-            MoneyChangeCause::Payment | MoneyChangeCause::Contradiction
-        ) || !matches!(invoice.phase, Phase::Review(_));
-        if is_news && let Some(charge) = invoice.charges.last() {
-            self.raise_alarm(&invoice.id, &charge.reference, reason);
-        }
-        if is_news || invoice.phase != Phase::Review(reason) {
-            self.put_in_review(invoice, reason);
-        }
+    if is_news || invoice.phase != Phase::Review(reason) {
+        put_in_review(cx, invoice, reason);
     }
 }

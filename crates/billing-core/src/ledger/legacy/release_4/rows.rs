@@ -5,13 +5,16 @@
 //! another payment, and marks that entry for review with a [`Question`]. A *loss* is a dispute or a
 //! struck payment. A row is *closed* if it owes nothing.
 
-use super::rebalance::MoneyChangeCause;
+use super::awaited::admit_early_entries_v4;
+use super::debts::apply_statement_v4;
+use super::rebalance::{MoneyChangeCause, change_money_v4};
 use crate::audit::AuditEvent;
 use crate::command::{ReportRow, StateDebt, SubmitInvoice};
 use crate::debt::Owner;
 use crate::entry::{Closing, EntryKind, Row};
 use crate::ids::{FencingToken, Reference, SourceId, WallTime};
 use crate::ledger::attempt::invoices::check_same_bill;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::ledger::{Ledger, UNCHANGED};
@@ -29,115 +32,116 @@ pub(crate) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
     Ok(())
 }
 
-impl Ledger {
-    /// Creates or corrects the invoice of a row, and stores what the row shows now. Refuses an
-    /// invoice that belongs to an application or to another table. The table becomes the owner, and
-    /// the entries that arrived before the invoice now count.
-    ///
-    /// Once the invoice has an attempt or an entry, the report's amount is only what remains open,
-    /// and does not replace the debt. A table may take over the invoices of its former name.
-    pub(crate) fn report_row_v4(&mut self, report: &ReportRow) -> Result<Reply, Rejection> {
-        check_bounds(report)?;
-        self.on_invoice_or_new(&report.submit.invoice, report, |ledger, invoice, report| {
-            invoice.check_owner(Owner::Source)?;
-            // An invoice stays with its source. If two databases have an invoice 17 of 80, the
-            // payment of one must not pay the other.
-            if !ledger.has_renamed_v4(&report.source, invoice) && rule!(SourceKeepsItsInvoices) {
-                invoice.check_source(&report.source)?;
-            }
-            let follows_row = invoice.follows_row_v4(report)?;
-            let reply = if follows_row {
-                UNCHANGED
-            } else {
-                ledger.apply_statement_v4(
-                    invoice,
-                    &StateDebt::new(report.submit.clone(), Owner::Source),
-                )?
-            };
-            let reply = ledger.follow_row_v4(invoice, report, reply);
-            ledger.admit_early_entries_v4(invoice);
-            if invoice.extension.row.is_some() {
-                invoice.adopt(Owner::Source);
-            }
-            Ok(reply)
-        })
-    }
+/// Creates or corrects the invoice of a row, and stores what the row shows now. Refuses an
+/// invoice that belongs to an application or to another table. The table becomes the owner, and
+/// the entries that arrived before the invoice now count.
+///
+/// Once the invoice has an attempt or an entry, the report's amount is only what remains open,
+/// and does not replace the debt. A table may take over the invoices of its former name.
+pub(super) fn report_row_v4(ledger: &mut Ledger, report: &ReportRow) -> Result<Reply, Rejection> {
+    check_bounds(report)?;
+    ledger.on_invoice_or_new(&report.submit.invoice, report, |cx, invoice, report| {
+        invoice.check_owner(Owner::Source)?;
+        // An invoice stays with its source. If two databases have an invoice 17 of 80, the
+        // payment of one must not pay the other.
+        if !has_renamed_v4(cx, &report.source, invoice) && rule!(SourceKeepsItsInvoices) {
+            invoice.check_source(&report.source)?;
+        }
+        let follows_row = invoice.follows_row_v4(report)?;
+        let reply = if follows_row {
+            UNCHANGED
+        } else {
+            apply_statement_v4(
+                cx,
+                invoice,
+                &StateDebt::new(report.submit.clone(), Owner::Source),
+            )?
+        };
+        let reply = follow_row_v4(cx, invoice, report, reply);
+        admit_early_entries_v4(cx, invoice);
+        if invoice.extension.row.is_some() {
+            invoice.adopt(Owner::Source);
+        }
+        Ok(reply)
+    })
+}
 
-    /// Whether the invoice was reported under the former name of this source.
-    fn has_renamed_v4(&self, source: &SourceId, invoice: &Invoice) -> bool {
-        let reported = invoice.extension.row.as_ref().map(|row| &row.source);
-        self.extension.sources.iter().flatten().any(|registered| {
-            registered.name == *source && registered.former_name.as_ref() == reported
-        })
-    }
+/// Whether the invoice was reported under the former name of this source.
+fn has_renamed_v4(cx: &Context, source: &SourceId, invoice: &Invoice) -> bool {
+    let reported = invoice.extension.row.as_ref().map(|row| &row.source);
+    cx.extension
+        .sources
+        .iter()
+        .flatten()
+        .any(|registered| registered.name == *source && registered.former_name.as_ref() == reported)
+}
 
-    /// Stores what the row of a submitted invoice shows. Ignores a report that changes nothing, and
-    /// most reports of a PAID invoice: see `ignores`.
-    ///
-    /// If the report can change the amount due, marks for review the payments that the row may or
-    /// may not count, audits the change, and lets the balance decide the status. That may withdraw
-    /// the open attempt. Returns `reply`, or `Corrected` in place of "unchanged" in that case.
-    pub(crate) fn follow_row_v4(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        report: &ReportRow,
-        reply: Reply,
-    ) -> Reply {
-        let submit = &report.submit;
-        let is_fixed = !invoice.is_untouched_v4() || report.closed;
-        let row = invoice.row_after_v4(report, self.wall_latest());
-        let known = invoice.extension.row.as_deref();
-        if known == Some(&row) || invoice.ignores_v4(&row) {
-            return reply;
+/// Stores what the row of a submitted invoice shows. Ignores a report that changes nothing, and
+/// most reports of a PAID invoice: see `ignores`.
+///
+/// If the report can change the amount due, marks for review the payments that the row may or
+/// may not count, audits the change, and lets the balance decide the status. That may withdraw
+/// the open attempt. Returns `reply`, or `Corrected` in place of "unchanged" in that case.
+pub(crate) fn follow_row_v4(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    report: &ReportRow,
+    reply: Reply,
+) -> Reply {
+    let submit = &report.submit;
+    let is_fixed = !invoice.is_untouched_v4() || report.closed;
+    let row = invoice.row_after_v4(report, cx.wall_latest());
+    let known = invoice.extension.row.as_deref();
+    if known == Some(&row) || invoice.ignores_v4(&row) {
+        return reply;
+    }
+    let is_same_debt = known.map_or(row.open.is_none() && !report.closed, |known| {
+        (known.open, &known.closed_by, known.closing) == (row.open, &row.closed_by, row.closing)
+    });
+    let has_payments = invoice
+        .entries_v4()
+        .iter()
+        .any(|entry| entry.kind.is_money_in());
+    if (is_same_debt || !is_fixed) && !has_payments {
+        invoice.change().extension.row = Some(Box::new(row));
+        return reply;
+    }
+    let has_new_amount = known.and_then(|known| known.open) != row.open;
+    let has_new_sums = has_new_amount
+        || invoice.has_closed_row_v4()
+        || known.is_none_or(|known| known.counted != row.counted);
+    change_money_v4(cx, invoice, MoneyChangeCause::Answer, |cx, invoice| {
+        let changed = invoice.change();
+        let whole_before = changed.sums_v4().whole;
+        changed.extension.row = Some(Box::new(row));
+        if !report.closed {
+            changed.note_counted_losses_v4(report, has_new_sums, whole_before);
         }
-        let is_same_debt = known.map_or(row.open.is_none() && !report.closed, |known| {
-            (known.open, &known.closed_by, known.closing) == (row.open, &row.closed_by, row.closing)
-        });
-        let has_payments = invoice
-            .entries_v4()
-            .iter()
-            .any(|entry| entry.kind.is_money_in());
-        if (is_same_debt || !is_fixed) && !has_payments {
-            invoice.change().extension.row = Some(Box::new(row));
-            return reply;
+        let is_short = |entry: &Entry| {
+            entry.question == Some(Question::Short) && report.counted.contains(&entry.id)
+        };
+        if report.closed && !report.void && changed.entries_v4().iter().any(is_short) {
+            // A restore has lost why less was due. The row shows that our payment was the rest.
+            let owed = changed.balance_v4().owed;
+            changed
+                .extension
+                .decision
+                .get_or_insert(Decision::Accepted { owed });
         }
-        let has_new_amount = known.and_then(|known| known.open) != row.open;
-        let has_new_sums = has_new_amount
-            || invoice.has_closed_row_v4()
-            || known.is_none_or(|known| known.counted != row.counted);
-        self.change_money_v4(invoice, MoneyChangeCause::Answer, |ledger, invoice| {
-            let changed = invoice.change();
-            let whole_before = changed.sums_v4().whole;
-            changed.extension.row = Some(Box::new(row));
-            if !report.closed {
-                changed.note_counted_losses_v4(report, has_new_sums, whole_before);
-            }
-            let is_short = |entry: &Entry| {
-                entry.question == Some(Question::Short) && report.counted.contains(&entry.id)
-            };
-            if report.closed && !report.void && changed.entries_v4().iter().any(is_short) {
-                // A restore has lost why less was due. The row shows that our payment was the rest.
-                let owed = changed.balance_v4().owed;
-                changed
-                    .extension
-                    .decision
-                    .get_or_insert(Decision::Accepted { owed });
-            }
-            for entry in changed.entries_mut_v4() {
-                compare_with(entry, report, has_new_amount);
-            }
-            let open = if report.closed {
-                0
-            } else {
-                submit.amount.get()
-            };
-            let what = AuditEvent::RowChanged { open };
-            ledger.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
-        });
-        match reply {
-            Reply::Submitted { unchanged: true } => Reply::Corrected,
-            reply => reply,
+        for entry in changed.entries_mut_v4() {
+            compare_with(entry, report, has_new_amount);
         }
+        let open = if report.closed {
+            0
+        } else {
+            submit.amount.get()
+        };
+        let what = AuditEvent::RowChanged { open };
+        cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    });
+    match reply {
+        Reply::Submitted { unchanged: true } => Reply::Corrected,
+        reply => reply,
     }
 }
 
