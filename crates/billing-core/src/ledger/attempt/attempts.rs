@@ -1,26 +1,21 @@
-//! Opens charge attempts, one at a time for each invoice, and records their provider object. The
-//! next lease holder continues an unresolved attempt with the same idempotency key.
+//! Opens charge attempts, one at a time for each invoice. The next lease holder continues an unresolved
+//! attempt with the same idempotency key.
 
 use std::sync::Arc;
 
 use billing_leases::Attempt;
 
 use crate::audit::AuditEvent;
-use crate::command::{AttachProviderObject, BeginCharge, ProviderAccount, Terms};
+use crate::command::{BeginCharge, Terms};
 use crate::extension::LedgerExtension;
-use crate::ids::{AmountMinor, AttemptNumber, FencingToken, IdempotencyKey, InvoiceId, ProviderId};
-use crate::ledger::lease::holders::lease_refusal;
-use crate::ledger::legacy::Addition;
-use crate::ledger::own_charge::state::own_look_up_in_ms;
+use crate::ids::{AmountMinor, AttemptNumber, IdempotencyKey, InvoiceId, ProviderId};
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase, ProviderObject};
+use crate::ledger::record::state::{Invoice, Phase};
 use crate::rejection::Rejection;
-use crate::reply::{AttemptState, ChargeAttempt, InvoiceStatus, Reply};
+use crate::reply::{ChargeAttempt, InvoiceStatus, Reply};
 use crate::rule;
 
-/// How long a refused client is told to wait while a worker cancels the invoice's provider object.
-pub(crate) const CLOSING_OBJECT_MS: u64 = 1_000;
 /// The provider of [`Terms::manual`]. A person makes such a charge, so it counts as neither live
 /// nor test mode.
 pub(crate) const MANUAL: &str = "manual";
@@ -53,157 +48,6 @@ pub(crate) fn check_not_paused(cx: &Context, provider: &ProviderId) -> Result<()
         }),
         None => Ok(()),
     }
-}
-
-/// Refuses a new attempt at this provider account if charges are not allowed yet, are paused,
-/// or would be in test mode on a live ledger.
-pub(crate) fn check_may_charge(
-    cx: &Context,
-    id: &InvoiceId,
-    account: &ProviderAccount,
-) -> Result<(), Rejection> {
-    check_charges_allowed(cx)?;
-    check_not_paused(cx, &account.provider)?;
-    if allows_mode(cx, &account.provider, account.live) {
-        Ok(())
-    } else {
-        Err(wrong_terms(id, "mode", "live", "test"))
-    }
-}
-
-/// Opens a charge attempt for the lease holder, or lets the holder continue the open one.
-/// Replies with the attempt and its idempotency key.
-///
-/// `amount` is the amount that the holder will charge, and must equal the amount due. None
-/// stands for the submitted amount.
-///
-/// Refuses a stale token, an invoice that is not submitted or not due, and any charge while
-/// charges are paused or not allowed yet. Also refuses terms that differ from those of the open
-/// attempt, the provider object or the charge request, and an attempt whose key may not be sent
-/// any more.
-pub(crate) fn begin_attempt(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    begin: &BeginCharge,
-    amount: Option<AmountMinor>,
-) -> Result<Reply, Rejection> {
-    check_holder(invoice, begin.token)?;
-    invoice.check_no_own_charges()?;
-    let submission = invoice
-        .submission
-        .as_ref()
-        .ok_or_else(|| Rejection::NotSubmitted {
-            invoice: begin.invoice.clone(),
-        })?;
-    check_charges_allowed(cx)?;
-    let amount = amount.unwrap_or(submission.amount);
-    let due = invoice.balance().due;
-    let check_amount = || {
-        if amount.get() == due || !rule!(ChargeIsWhatIsDue) {
-            Ok(())
-        } else {
-            Err(wrong_terms(
-                &begin.invoice,
-                "amount_minor",
-                &due.to_string(),
-                &amount.to_string(),
-            ))
-        }
-    };
-    check_not_paused(cx, &begin.terms.provider)?;
-    let not_due = |due_in_ms: u64| Rejection::NotDue {
-        invoice: begin.invoice.clone(),
-        due_in_ms,
-    };
-    let next_try_in_ms = cx.scalars.now.ms_until(invoice.chargeable_from());
-    match invoice.unresolved_attempt() {
-        Some(attempt)
-            if !rule!(WithdrawnAttemptNeverSent) && attempt.state == AttemptState::Withdrawn =>
-        {
-            take_over(cx, invoice, begin)
-        }
-        Some(attempt) if attempt.state != AttemptState::Open => Err(Rejection::Closing {
-            invoice: begin.invoice.clone(),
-            number: attempt.number,
-            look_up_in_ms: look_up_in_ms(cx, attempt),
-        }),
-        Some(_) if next_try_in_ms > 0 => Err(not_due(next_try_in_ms)),
-        Some(_) if !rule!(TakeOverKeepsKey) => {
-            invoice.change().slot.sabotage_attempt();
-            open_attempt(cx, invoice, begin, amount)
-        }
-        Some(attempt) => {
-            check_amount()?;
-            if let Some(recorded) = &attempt.terms {
-                check_same_terms(&begin.invoice, recorded, &begin.terms)?;
-            }
-            take_over(cx, invoice, begin)
-        }
-        // The gate means to continue an attempt in which the customer pays. That attempt has
-        // ended since the gate acquired the lease.
-        None if cx.has(Addition::CustomerAttempts) && begin.terms.are_for_customer() => {
-            Err(Rejection::NoOpenAttempt {
-                invoice: begin.invoice.clone(),
-            })
-        }
-        None => {
-            check_amount()?;
-            if !allows_mode(cx, &begin.terms.provider, begin.terms.live) {
-                return Err(wrong_terms(&begin.invoice, "mode", "live", "test"));
-            }
-            if invoice.object_to_close().is_some() {
-                return Err(not_due(next_try_in_ms.max(CLOSING_OBJECT_MS)));
-            }
-            // If the two clocks differ, the later due time counts. A wrong clock can delay a
-            // charge, never allow one early.
-            let due_in_ms = next_try_in_ms.max(cx.wall_earliest().ms_until(invoice.not_before()));
-            if due_in_ms > 0 {
-                return Err(not_due(due_in_ms));
-            }
-            // By one of the clocks, the key would expire before it could be sent.
-            let apart_ms = cx.wall_earliest().ms_until(cx.wall_latest());
-            if apart_ms >= begin.terms.valid_for.get() {
-                return Err(Rejection::ClocksDisagree { apart_ms });
-            }
-            invoice.check_object_account(&begin.terms)?;
-            if invoice.waits_for_order() && begin.terms.provider.as_str() != MANUAL {
-                return Err(wrong_terms(
-                    &begin.invoice,
-                    "payer",
-                    "the application's",
-                    "the worker's",
-                ));
-            }
-            if invoice.extension.order.is_some() && begin.terms.provider.as_str() != MANUAL {
-                invoice.check_order_account(&ProviderAccount::from(&*begin.terms))?;
-                // A gate that has not read the application's charge request would charge
-                // another payment method.
-                if !begin.terms.follows_order() {
-                    return Err(wrong_terms(
-                        &begin.invoice,
-                        "payer",
-                        "the order's",
-                        "the worker's",
-                    ));
-                }
-            }
-            open_attempt(cx, invoice, begin, amount)
-        }
-    }
-}
-
-/// Refuses a token that does not hold the lease. For a PAID invoice the rejection says so
-/// instead.
-fn check_holder(invoice: &Invoice, token: FencingToken) -> Result<(), Rejection> {
-    if invoice.phase == Phase::Paid
-        && let Some(refused) = lease_refusal(invoice)
-    {
-        return Err(refused);
-    }
-    if rule!(TokenCheckedAtBegin) {
-        invoice.check_token(token)?;
-    }
-    Ok(())
 }
 
 /// Lets the holder continue the unresolved attempt with the same idempotency key, and marks the
@@ -315,64 +159,6 @@ fn begun_reply(cx: &Context, invoice: &Invoice) -> Result<Reply, Rejection> {
         })
 }
 
-/// Records the provider object that the lease holder has created for the open attempt, and
-/// replies with the object that the holder must confirm. If the invoice has an uncancelled
-/// object already, that one stays and is the reply.
-///
-/// Refuses a stale token, and an invoice without an unresolved attempt. Records no object that
-/// was cancelled, and none for an attempt whose key may not be sent any more.
-pub(crate) fn attach_object(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    attach: &AttachProviderObject,
-) -> Result<Reply, Rejection> {
-    check_holder(invoice, attach.token)?;
-    invoice.check_no_own_charges()?;
-    let attempt = invoice.require_unresolved_attempt()?;
-    if rule!(FirstObjectStays)
-        && let Some(object) = invoice.uncancelled_object()
-    {
-        return Ok(Reply::Attached {
-            object: object.id.clone(),
-        });
-    }
-    let terms = match (&attempt.terms, attempt.state) {
-        (Some(terms), AttemptState::Open) => Arc::clone(terms),
-        (_, _) => {
-            return Err(Rejection::Closing {
-                invoice: attach.invoice.clone(),
-                number: attempt.number,
-                look_up_in_ms: look_up_in_ms(cx, attempt),
-            });
-        }
-    };
-    if invoice
-        .object
-        .as_ref()
-        .is_some_and(|cancelled| cancelled.id == attach.object)
-    {
-        return Err(Rejection::InvalidArgument {
-            field: "object".into(),
-            bound: "a new object: the presented one was cancelled".into(),
-        });
-    }
-    let number = attempt.number;
-    invoice.change().object = Some(Box::new(ProviderObject {
-        id: attach.object.clone(),
-        provider: terms.provider.clone(),
-        account: terms.account.clone(),
-        live: terms.live,
-        cancelled: false,
-    }));
-    let what = AuditEvent::ObjectAttached {
-        object: attach.object.clone(),
-    };
-    cx.append_audit(what, Some(&attach.invoice), attach.token, Some(number));
-    Ok(Reply::Attached {
-        object: attach.object.clone(),
-    })
-}
-
 /// Returns how long until a look-up that finds no payment can end this attempt. The look-up
 /// must run under a lease that is granted after that time, by both the cluster time and the
 /// wall clock.
@@ -425,78 +211,56 @@ pub(crate) fn note_mode(ledger: &mut LedgerExtension, terms: &Terms) {
     }
 }
 
-fn wrong_terms(
-    invoice: &InvoiceId,
-    field: &'static str,
-    recorded: &str,
-    presented: &str,
-) -> Rejection {
-    Rejection::WrongTerms {
-        invoice: invoice.clone(),
-        field: field.into(),
-        recorded: recorded.into(),
-        presented: presented.into(),
+/// Refuses own charges during a pause, and after a restore until they are allowed.
+pub(crate) fn check_own_charges_allowed(cx: &Context) -> Result<(), Rejection> {
+    check_charges_allowed(cx)?;
+    cx.lease_settings().check_grants_allowed(cx.scalars.now)?;
+    check_not_paused(cx, &ProviderId::new(MANUAL)?)
+}
+
+/// Returns how long a request with the key of this own attempt may still succeed, or a further
+/// holder may still get a permission. An earlier look-up that finds nothing can be outdated.
+pub(crate) fn own_look_up_in_ms(cx: &Context, invoice: &Invoice, attempt: &Attempt) -> u64 {
+    let continued = attempt
+        .continued_until()
+        .filter(|_| invoice.phase == Phase::Ready);
+    let (continued_until, _) = continued.unwrap_or_default();
+    cx.scalars
+        .now
+        .ms_until(attempt.in_flight_until().max(continued_until))
+}
+
+/// Returns the key of one of the invoice's attempts.
+///
+/// # Panics
+/// Before the bootstrap, when the ledger has no invoices.
+pub(crate) fn own_key(cx: &Context, invoice: &Invoice, number: AttemptNumber) -> IdempotencyKey {
+    let ledger = cx.scalars.ledger_id.clone();
+    IdempotencyKey {
+        ledger: ledger.expect("a ledger with invoices has an id"),
+        number,
+        invoice: invoice.id.clone(),
     }
 }
 
-impl Invoice {
-    /// Refuses terms with another provider account than that of the invoice's uncancelled object.
-    /// Only the account that has the object can confirm or cancel it.
-    pub(crate) fn check_object_account(&self, presented: &Terms) -> Result<(), Rejection> {
-        let Some(object) = self.uncancelled_object() else {
-            return Ok(());
-        };
-        let recorded = ProviderAccount {
-            provider: object.provider.clone(),
-            account: object.account.clone(),
-            live: object.live,
-        };
-        check_same_account(&recorded, &self.id, &presented.into())
-    }
-}
-
-/// Refuses `presented` if its provider, account or mode differs from `recorded`.
-pub(crate) fn check_same_account(
-    recorded: &ProviderAccount,
+/// Refuses an idempotency key of another invoice or of another ledger.
+pub(crate) fn check_key(
+    cx: &Context,
     invoice: &InvoiceId,
-    presented: &ProviderAccount,
+    key: &IdempotencyKey,
 ) -> Result<(), Rejection> {
-    let mode = |live: bool| if live { "live" } else { "test" };
-    let fields = [
-        (
-            "provider",
-            recorded.provider.as_str(),
-            presented.provider.as_str(),
-        ),
-        (
-            "account",
-            recorded.account.as_str(),
-            presented.account.as_str(),
-        ),
-        ("mode", mode(recorded.live), mode(presented.live)),
-    ];
-    for (field, recorded, presented) in fields {
-        if recorded != presented {
-            return Err(wrong_terms(invoice, field, recorded, presented));
-        }
+    if key.invoice != *invoice {
+        return Err(Rejection::InvalidArgument {
+            field: "idempotency_key".into(),
+            bound: "a key of the invoice that the request names".into(),
+        });
     }
-    Ok(())
-}
-
-/// Refuses to continue an attempt with another account or other parameters than it began with. The
-/// provider would refuse them, or take them for another charge.
-fn check_same_terms(
-    invoice: &InvoiceId,
-    recorded: &Terms,
-    presented: &Terms,
-) -> Result<(), Rejection> {
-    check_same_account(&recorded.into(), invoice, &presented.into())?;
-    let recorded = &recorded.fingerprint;
-    let presented = &presented.fingerprint;
-    if recorded != presented {
-        let recorded = recorded.to_string();
-        let presented = presented.to_string();
-        return Err(wrong_terms(invoice, "fingerprint", &recorded, &presented));
+    match &cx.scalars.ledger_id {
+        Some(ledger_id) if *ledger_id == key.ledger => Ok(()),
+        Some(ledger_id) => Err(Rejection::ForeignKey {
+            presented: key.clone(),
+            ledger_id: ledger_id.clone(),
+        }),
+        None => Err(Rejection::NotBootstrapped),
     }
-    Ok(())
 }

@@ -7,8 +7,7 @@ use crate::audit::AuditEvent;
 use crate::command::SubmitInvoice;
 use crate::ids::{FencingToken, WallTime};
 use crate::ledger::lease::holders::end_lease_by_command;
-use crate::ledger::legacy::Addition;
-use crate::ledger::record::context::Context;
+use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase, Submission};
 use crate::rejection::Rejection;
@@ -170,4 +169,14 @@ pub(crate) fn close_invoice(
     }
     cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
     end_lease_by_command(cx, invoice);
+}
+
+/// Moves a free invoice to REVIEW if only an operator can resolve its attempt: the attempt has
+/// no answer, it cannot charge any more, and the provider offers no look-up.
+pub(crate) fn review_if_unanswered(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    let now = cx.scalars.now;
+    let free = invoice.phase == Phase::Ready && !invoice.is_leased();
+    if free && invoice.review_at().is_some_and(|at| at <= now) {
+        put_in_review(cx, invoice, ReviewReason::Unanswered);
+    }
 }

@@ -1,21 +1,18 @@
-//! Decides when the holder of a lease may charge an invoice, and what an outcome proves.
+//! Opens and continues an invoice's attempts, and closes the invoice. Decides nothing about a balance.
 //!
 //! An attempt is one try to charge an invoice, with one idempotency key. It is unresolved until the
 //! ledger has proof that it did or did not charge the customer. An invoice has at most one
 //! unresolved attempt. That attempt outlives its lease, and the next holder continues it with the
-//! same key. A gate is the client library that calls the payment provider. A provider object is the
-//! provider's single-use object for a payment, such as Stripe's PaymentIntent.
+//! same key.
 //!
-//! - `attempts.rs` begins and continues attempts, and records their provider object.
-//! - `self_check.rs` checks each attempt that has begun, before the gate hears of it.
-//! - `settle.rs` records outcomes, and ends attempts.
-//! - `payments.rs` ties a reported payment to its attempt and object.
+//! - `attempts.rs` opens and continues attempts.
+//! - `ends.rs` records declines, and withdraws an attempt.
+//! - `unsent.rs` keeps the key of an own attempt that was not sent.
+//! - `payments.rs` ties a reported payment to its attempt and its provider object.
 //! - `invoices.rs` stores and closes invoices.
-//! - `corrections.rs` has the commands with which workers and operators intervene.
 
 pub(super) mod attempts;
-pub(super) mod corrections;
+pub(super) mod ends;
 pub(super) mod invoices;
 pub(super) mod payments;
-mod self_check;
-pub(super) mod settle;
+pub(super) mod unsent;

@@ -1,19 +1,13 @@
 //! Ties a reported payment to the attempt and the provider object that have made it, and marks the
 //! objects that workers must cancel. Decides nothing about the balance.
 
-use billing_leases::Attempt;
+use billing_leases::{Attempt, Proof};
 
-use super::settle::check_key;
-use crate::command::RecordEntry;
-use crate::debt::StopReason;
-use crate::entry::EntryKind;
-use crate::ids::{AmountMinor, AttemptNumber, FencingToken, Reference};
-use crate::ledger::legacy::Addition;
-use crate::ledger::record::context::Context;
+use crate::ids::{AmountMinor, AttemptNumber, Evidence, FencingToken, Reference};
+use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, ProviderObject};
-use crate::rejection::{Rejection, invalid};
-use crate::reply::AttemptState;
+use crate::ledger::record::state::{Charge, Invoice};
+use crate::limits::STRUCK_KEPT_MAX;
 use crate::rule;
 
 /// The attempt under whose key a payment is reported.
@@ -35,37 +29,6 @@ impl ReportedAttempt {
             as_outcome: true,
         }
     }
-}
-
-/// Refuses a wrong key, and a test payment on a live ledger.
-pub(crate) fn check_entry(
-    cx: &Context,
-    known: Option<&Invoice>,
-    record: &RecordEntry,
-) -> Result<(), Rejection> {
-    let id = &record.invoice;
-    let is_payment = record.kind == EntryKind::Payment;
-    match &record.key {
-        Some(_) if !is_payment => {
-            return Err(invalid("idempotency_key", "empty, except for a payment"));
-        }
-        Some(key) => check_key(cx, id, key)?,
-        None => {}
-    }
-    if record.test && is_payment && cx.extension.live.is_some() {
-        // A rehearsal on a copy of this ledger has the same keys.
-        let attempt = record
-            .key
-            .as_ref()
-            .and_then(|key| known?.attempt(key.number));
-        if attempt
-            .and_then(|attempt| attempt.terms.as_ref())
-            .is_none_or(|terms| terms.live)
-        {
-            return Err(invalid("test", "false: this ledger charges real money"));
-        }
-    }
-    Ok(())
 }
 
 /// Asks the workers to cancel the invoice's provider object, if it can still be paid.
@@ -101,41 +64,69 @@ impl Invoice {
         })
     }
 
-    pub(crate) fn has_withdrawn_attempt(&self) -> bool {
-        let attempt = self.unresolved_attempt();
-        attempt.is_some_and(|attempt| attempt.state == AttemptState::Withdrawn)
-    }
-
-    pub(crate) fn amount_of_attempt(&self, attempt: &Attempt) -> Option<AmountMinor> {
-        let invoiced = self.submission.as_ref().map(|submission| submission.amount);
-        attempt.extension.amount.or(invoiced)
-    }
-
-    /// Whether this payment was made through the recorded object.
-    pub(crate) fn is_object(&self, payment: &Reference) -> bool {
-        let object = self.object.as_ref();
-        object.is_some_and(|object| object.id.as_str() == payment.as_str())
-    }
-
-    /// The recorded object, if it can still be paid.
-    pub(crate) fn payable_object(&self) -> Option<&ProviderObject> {
-        let is_paid = self
+    /// Voids a recorded payment, and marks the attempt and the provider object that made it as
+    /// cancelled. Returns the attempt's number, or None if there is no such payment. Remembers the
+    /// reference as struck. The caller updates the entries of the balance and the status.
+    pub(crate) fn strike(
+        &mut self,
+        reference: &Reference,
+        evidence: &Evidence,
+    ) -> Option<AttemptNumber> {
+        let number = self
             .charges
             .iter()
-            .any(|charge| self.is_object(&charge.reference));
-        self.uncancelled_object().filter(|_| !is_paid)
+            .find(|charge| charge.reference == *reference)?
+            .number;
+        self.strike_from_own_attempt(reference, evidence);
+        self.charges.retain(|charge| charge.reference != *reference);
+        let made_another = self.charges.iter().any(|charge| charge.number == number);
+        if !made_another {
+            self.slot.strike(number, reference, evidence);
+        }
+        if let Some(object) = &mut self.object
+            && object.id.as_str() == reference.as_str()
+        {
+            object.cancelled = true;
+        }
+        let struck = &mut self.notes_mut().struck;
+        struck.push(reference.clone());
+        if struck.len() > STRUCK_KEPT_MAX {
+            struck.remove(0);
+        }
+        Some(number)
     }
 
-    /// The object that a worker must cancel before the invoice is charged again or archived.
-    pub(crate) fn object_to_close(&self) -> Option<&ProviderObject> {
-        let marked = self.extension.object_to_close.as_ref()?;
-        self.payable_object().filter(|object| object.id == *marked)
+    /// Writes `amount` into the attempts that have none, and so stand for the invoice's amount. An
+    /// attempt for 80 must stay at 80 when the debt becomes 85.
+    pub(crate) fn pin_amounts(&mut self, amount: AmountMinor) {
+        for extension in self.slot.extensions_mut(|attempt| attempt.terms.is_some()) {
+            extension.amount.get_or_insert(amount);
+        }
     }
 
-    /// Forgets that a payment from before a restore was running.
-    pub(crate) fn end_hold(&mut self) {
-        self.extension
-            .stop_reason
-            .take_if(|reason| *reason == StopReason::PaymentRunning);
+    /// Ends the own attempt whose only payment is about to be struck, also if that payment has
+    /// another number.
+    fn strike_from_own_attempt(&mut self, reference: &Reference, evidence: &Evidence) {
+        let Some(attempt) = self.slot.attempts().iter().find(|attempt| {
+            attempt.own().is_some() && self.payment_of_attempt(attempt.number) == Some(reference)
+        }) else {
+            return;
+        };
+        let is_another =
+            |charge: &Charge| charge.number == attempt.number && charge.reference != *reference;
+        if !self.charges.iter().any(is_another) {
+            self.slot.strike(attempt.number, reference, evidence);
+        }
+    }
+
+    /// Reverses [`Invoice::strike_from_own_attempt`] for a payment that counts again.
+    pub(crate) fn return_to_own_attempt(&mut self, payment: &Reference) {
+        let has_lost_it = |attempt: &&Attempt| {
+            attempt.own().is_some()
+                && matches!(&attempt.proof, Some(Proof::Struck { reference, .. }) if reference == payment)
+        };
+        if let Some(attempt) = self.slot.attempts().iter().find(has_lost_it) {
+            self.slot.settle(attempt.number, payment);
+        }
     }
 }

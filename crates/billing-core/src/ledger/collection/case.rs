@@ -2,31 +2,27 @@
 //! and event about that comes from [`case_of`]. Changes nothing, and no rule about money
 //! depends on it.
 
-use billing_account::Account;
 use billing_leases::Attempt;
 
+use super::deferrals::own_due_at;
 use super::workers::{Workers, running_workers};
 use crate::collection::{Collection, PersonReason, UnpaidCause};
 use crate::debt::StopReason;
-use crate::ids::WallTime;
-use crate::ledger::attempt::attempts::MANUAL;
-use crate::ledger::legacy::Addition;
-use crate::ledger::money::next_step::step_outside_review;
-use crate::ledger::own_charge::state::{check_own_charges_allowed, own_due_at};
-use crate::ledger::query::ages::attempted_or_due_at;
-use crate::ledger::record::context::Context;
+use crate::ids::{FencingToken, WallTime};
+use crate::ledger::attempt::attempts::{MANUAL, check_own_charges_allowed};
+use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::{
-    APPLICATION_AWAITED_MS, OTHER_PAYMENT_AWAITED_MS, PENDING_OVERDUE_MS, REQUEST_DECLINES_MAX,
-    STALLED_AFTER_MS,
+    APPLICATION_AWAITED_MS, BEGINS_REFUSED_MS, OTHER_PAYMENT_AWAITED_MS, PENDING_OVERDUE_MS,
+    REQUEST_DECLINES_MAX, STALLED_AFTER_MS,
 };
 use crate::order::{Order, OrderStage};
+use crate::own_charge::{BeginRefusal, RefusedBegins};
 use crate::own_payment::{Pending, TrackedPayment};
 use crate::reply::InvoiceStatus;
-use crate::rule;
 
 /// Returns the invoice's case at the time `wall`, or None if it is finished or only leased.
-pub(super) fn case_of(
+pub(crate) fn case_of(
     cx: &Context,
     invoice: &Invoice,
     workers: &Workers<'_>,
@@ -236,45 +232,9 @@ fn application_case(invoice: &Invoice, wall: WallTime) -> Collection {
 }
 
 impl Invoice {
-    /// Returns why a person must look at the invoice in any status, even if it is PAID. A review
-    /// comes first, unless it only waits for the dispute.
-    pub(crate) fn open_matter(&self) -> Option<PersonReason> {
-        let repeats = self.unchecked_repeats();
-        let finding = self
-            .extension
-            .has_finding
-            .filter(|()| !matches!(self.phase, Phase::Review(_)));
-        let failed_refunds = self.extension.failed_refunds.as_ref();
-        let has_unrecorded = !self.unrecorded_news().is_empty();
-        let account = self.has_journal().then(|| self.account());
-        let sum = account.as_ref().and_then(|account| account.sums.own);
-        let is_overpaid = sum.is_some_and(|sum| sum.open < 0);
-        let is_one_too_many = self.has_pending_payment() && (self.is_settled() || is_overpaid);
-        has_unrecorded
-            .then_some(PersonReason::UnrecordedNews)
-            .or(account
-                .as_ref()
-                .and_then(|account| self.money_matter(account)))
-            .or(self
-                .asks_about_early_news()
-                .then_some(PersonReason::Question))
-            .or(is_one_too_many.then_some(PersonReason::PendingPayment))
-            .or(self
-                .asks_about_version()
-                .then_some(PersonReason::InvoiceChanged))
-            .or(self
-                .asks_about_look_up()
-                .then_some(PersonReason::NoPaymentFound))
-            .or(repeats.map(|_| PersonReason::RepeatDiffers))
-            .or(finding.map(|()| PersonReason::ReconcileFinding))
-            .or(failed_refunds.map(|_| PersonReason::RefundFailed))
-            .or(self.has_late_return().then_some(PersonReason::LateReturn))
-            .or(account.and_then(|account| self.open_sum_matter(&account)))
-    }
-
     /// Returns since when only the customer can help an invoice with this reason. None: the merchant
     /// must act, as when the provider refuses the request itself.
-    pub(super) fn awaits_customer_since(&self, reason: PersonReason) -> Option<WallTime> {
+    pub(crate) fn awaits_customer_since(&self, reason: PersonReason) -> Option<WallTime> {
         let unpaid = self.extension.unpaid.filter(|_| reason.awaits_customer())?;
         match unpaid.cause {
             UnpaidCause::NoMethod | UnpaidCause::MethodBlocked => Some(unpaid.since),
@@ -284,35 +244,6 @@ impl Invoice {
             | UnpaidCause::AuthenticationNeeded
             | UnpaidCause::MethodCondemned => attempted_or_due_at(self).max(Some(unpaid.since)),
             _ => None,
-        }
-    }
-
-    /// Returns the reason for the open sum of a PAID or CANCELLED own invoice. Both have one advice.
-    fn open_sum_matter(&self, account: &Account) -> Option<PersonReason> {
-        let is_open = self.is_settled() && account.sums.uncollected() > 0;
-        if !is_open || !rule!(PaidInvoiceChangeIsListed) {
-            None
-        } else if self.phase == Phase::Cancelled && account.has_lost_money() {
-            Some(PersonReason::LateReturn)
-        } else {
-            Some(PersonReason::InvoiceChanged)
-        }
-    }
-
-    fn money_matter(&self, account: &Account) -> Option<PersonReason> {
-        let is_asked = matches!(self.phase, Phase::Review(_))
-            && !account.awaits_dispute()
-            && !self.asks_only_about_version();
-        // A FAILED invoice is listed for its own reason.
-        let asks_total = self.phase != Phase::Failed && self.asks_for_total(account);
-        let is_asked_early =
-            !matches!(self.phase, Phase::Review(_)) && step_outside_review(account).is_some();
-        if is_asked || asks_total || is_asked_early || account.balance.gap > 0 {
-            Some(PersonReason::Question)
-        } else if !account.book.open_disputes.is_empty() {
-            Some(PersonReason::OpenDispute)
-        } else {
-            None
         }
     }
 
@@ -370,4 +301,44 @@ pub(super) fn lasting_reason(cause: UnpaidCause) -> Option<PersonReason> {
         | UnpaidCause::RequestRefused => None,
         UnpaidCause::OtherPaymentRunning | UnpaidCause::Temporary => None,
     }
+}
+
+impl Invoice {
+    /// Returns the refusals of its newest calls, unless the ledger has come to agree with them.
+    pub(crate) fn refused_begins(&self) -> Option<&RefusedBegins> {
+        let refused = self.extension.refused_begins.as_deref()?;
+        let stands = match &refused.cause {
+            BeginRefusal::OtherAmount(amount) => amount.get() != self.balance().due,
+            BeginRefusal::OtherDebt(debt) => self.debt().as_ref() != Some(debt),
+            BeginRefusal::Outdated { .. } | BeginRefusal::Paused => true,
+        };
+        stands.then_some(refused)
+    }
+
+    /// Whether its calls have been refused for a day. After a single refusal that time is a week,
+    /// as for silence, because one instance may have read old data.
+    fn is_refused_for_long(&self, wall: WallTime) -> bool {
+        self.refused_begins().is_some_and(|refused| {
+            let patience_ms = if refused.is_repeated {
+                BEGINS_REFUSED_MS
+            } else {
+                APPLICATION_AWAITED_MS
+            };
+            refused.since.ms_until(wall) >= patience_ms
+        })
+    }
+}
+
+pub(crate) fn attempted_or_due_at(invoice: &Invoice) -> Option<WallTime> {
+    let begun = invoice.slot.attempts().iter().rev().find_map(|attempt| {
+        let valid_for_ms = match attempt.opened_by {
+            // An operator opened it to withdraw a payment. Its key was never valid.
+            FencingToken::NONE => attempt.terms.as_ref().map(|_| 0)?,
+            _ => attempt.terms.as_ref()?.valid_for.get(),
+        };
+        Some(WallTime(
+            attempt.not_after_wall.0.saturating_sub(valid_for_ms),
+        ))
+    });
+    begun.or(invoice.submission.as_ref().map(|bill| bill.due_at))
 }

@@ -2,23 +2,19 @@
 //! for a charge. Opens and ends no attempt.
 
 use super::case::lasting_reason;
-use super::workers::note_worker;
-use crate::collection::{Unpaid, UnpaidCause};
+use crate::collection::{TriedMethods, Unpaid, UnpaidCause};
 use crate::command::{
     AttemptOutcome, Command, FinishOwnCharge, OwnOutcome, ReportUnpaid, Retry, SettleCharge,
-    StateDebt, SubmitInvoice, UnpaidStep,
+    UnpaidStep,
 };
 use crate::debt::{Owner, StopReason};
-use crate::ids::{IdempotencyKey, InvoiceId, MethodId};
-use crate::ledger::attempt::invoices::check_same_bill;
-use crate::ledger::legacy::causes::cause_of_code;
-use crate::ledger::money::debts::{forget_amount_refusals, state_debt};
+use crate::ids::{IdempotencyKey, InvoiceId, MethodId, WallTime};
+use crate::ledger::money::after_attempt::forget_amount_refusals;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::ledger::{Ledger, UNCHANGED};
-use crate::rejection::Rejection;
-use crate::reply::Reply;
+use crate::ledger::record::older::causes::cause_of_code;
+use crate::ledger::record::state::Invoice;
+use crate::limits::TRIED_METHODS_MAX;
 
 /// What a command says about the collection of its invoice.
 #[derive(Clone, Copy)]
@@ -37,7 +33,7 @@ pub(crate) enum Note<'a> {
 
 impl<'a> Note<'a> {
     /// Returns the command's note with its invoice, if it has one.
-    fn of(command: &'a Command) -> Option<(&'a InvoiceId, Self)> {
+    pub(crate) fn of(command: &'a Command) -> Option<(&'a InvoiceId, Self)> {
         Some(match command {
             Command::ReportUnpaid(report) => (report.step.invoice(), Self::Report(report)),
             Command::SettleCharge(settle) => (&settle.invoice, Self::Outcome(settle)),
@@ -72,33 +68,6 @@ impl<'a> Note<'a> {
     }
 }
 
-impl Ledger {
-    /// Runs a command, and notes what it says about the collection of its invoice. A command that
-    /// leaves no audit record is a repeat, and says nothing new.
-    pub(crate) fn run_and_note(&mut self, command: &Command) -> Result<Reply, Rejection> {
-        let audited_before = self.cx.audit.last_index();
-        let was_cancelled = matches!(command, Command::RequeueInvoice(requeue)
-            if self.invoice(&requeue.invoice).is_some_and(|known| known.phase == Phase::Cancelled));
-        let reply = self.run_rule(command)?;
-        match command {
-            Command::ClaimInvoices(claim) => note_worker(&mut self.cx, claim.session, None),
-            Command::ClaimWork(work) | Command::ClaimRows(work) => {
-                note_worker(&mut self.cx, work.claim.session, Some(work));
-            }
-            // A worker requeues a CANCELLED invoice whose row is open again.
-            _ if was_cancelled || self.cx.audit.last_index() == audited_before => {}
-            _ => {
-                if let Some((id, note)) = Note::of(command)
-                    && self.invoice(id).is_some_and(Invoice::is_open_debt)
-                {
-                    self.with_existing_invoice(id, |cx, invoice| store_note(cx, invoice, note));
-                }
-            }
-        }
-        Ok(reply)
-    }
-}
-
 /// Stores a note on an open debt.
 pub(crate) fn store_note(cx: &mut Context, invoice: &mut InvoiceHandle, note: Note<'_>) {
     match note {
@@ -115,34 +84,6 @@ pub(crate) fn store_note(cx: &mut Context, invoice: &mut InvoiceHandle, note: No
             extension.unpaid = None;
         }
     }
-}
-
-/// Lets an invoice need a person, because its charge call has found no payment method. States a
-/// new debt as that call's request would have, and stores no order: only the next call charges.
-/// Changes nothing while the invoice is closed or being charged.
-pub(crate) fn report_missing_method(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    submit: &SubmitInvoice,
-) -> Result<Reply, Rejection> {
-    if invoice.is_lease_only() {
-        state_debt(cx, invoice, &StateDebt::new(submit.clone(), Owner::Api))?;
-        invoice.change().extension.stated_by_request = Some(());
-    } else {
-        let is_idle =
-            invoice.is_open() && invoice.unresolved_attempt().is_none() && !invoice.is_requested();
-        let Some(known) = invoice.submission.as_ref().filter(|_| is_idle) else {
-            return Ok(UNCHANGED);
-        };
-        check_same_bill(known, submit, None)?;
-        invoice.check_owner(Owner::Api)?;
-        invoice.check_no_own_charges()?;
-    }
-    if invoice.is_open_debt() {
-        store_note(cx, invoice, Note::Statement);
-        store_note(cx, invoice, Note::Cause(UnpaidCause::NoMethod));
-    }
-    Ok(Reply::Submitted { unchanged: false })
 }
 
 fn note_report(cx: &mut Context, invoice: &mut InvoiceHandle, report: &ReportUnpaid) {
@@ -263,19 +204,33 @@ fn note_retry(cx: &Context, invoice: &mut InvoiceHandle) {
 }
 
 impl Invoice {
-    /// Whether it has a debt that is neither PAID nor CANCELLED.
-    pub(crate) fn is_open_debt(&self) -> bool {
-        self.submission.is_some() && !self.is_settled()
-    }
-
-    /// Forgets why the invoice was unpaid, and who has asked for its charge.
-    pub(crate) fn forget_collection(&mut self) {
-        self.extension.unpaid = None;
-        self.extension.tried_methods = None;
-        self.extension.retried_at = None;
-        self.extension.called_at = None;
-        self.extension.refused_begins = None;
-        self.extension.recent_declines = None;
-        self.forget_lost_attempts();
+    /// Notes a method that has not paid. A bank's decline without one ends the wait for a new
+    /// method, because its sender does not try any.
+    ///
+    /// The wait begins again with a bank's decline or with another method, and not when a gate
+    /// finds once more that the same method is blocked or removed.
+    fn note_tried_method(&mut self, cause: UnpaidCause, method: Option<&MethodId>, wall: WallTime) {
+        if !cause.concerns_method() {
+            return;
+        }
+        let Some(method) = method else {
+            if cause.is_bank_decline() {
+                self.extension.tried_methods = None;
+            }
+            return;
+        };
+        let tried = self.extension.tried_methods.get_or_insert_with(|| {
+            Box::new(TriedMethods {
+                methods: Vec::new(),
+                declined_at: wall,
+            })
+        });
+        let is_new = !tried.methods.contains(method);
+        if is_new && tried.methods.len() < TRIED_METHODS_MAX {
+            tried.methods.push(method.clone());
+        }
+        if is_new || cause.is_bank_decline() {
+            tried.declined_at = wall;
+        }
     }
 }

@@ -5,8 +5,8 @@
 use crate::collection::Deferral;
 use crate::day::Day;
 use crate::ids::WallTime;
-use crate::ledger::orders::requests::end_request;
-use crate::ledger::record::context::Context;
+use crate::ledger::attempt::ends::end_request;
+use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::{DEFERRAL_DAYS_MAX, DEFERRAL_NOTE_BYTES_MAX};
@@ -76,16 +76,14 @@ fn check_deferral(cx: &Context, invoice: &Invoice, deferral: &Deferral) -> Resul
     Ok(())
 }
 
-impl Invoice {
-    /// Returns the end of the deferral, which may have passed, or 0 without one.
-    pub(crate) fn deferred_until(&self) -> WallTime {
-        let deferral = self.extension.deferral.as_ref();
-        deferral.map_or(WallTime(0), |deferral| deferral.until)
+/// Returns the due date, if one was stated. Any other invoice is dated by the leader's clock. If
+/// that was a year ahead, the application would wait a year, and the ledger would not list it.
+pub(crate) fn own_due_at(cx: &Context, invoice: &Invoice) -> Option<WallTime> {
+    let is_undated = invoice
+        .stated()
+        .is_some_and(|stated| stated.has_due_date == Some(false));
+    if is_undated && cx.has(Addition::OwnPayments) {
+        return None;
     }
-
-    /// Returns the later of the due date and the end of the deferral, or 0 without a debt.
-    pub(crate) fn not_before(&self) -> WallTime {
-        let due_at = self.submission.as_ref().map(|debt| debt.due_at);
-        due_at.unwrap_or_default().max(self.deferred_until())
-    }
+    invoice.submission.as_ref().map(|debt| debt.due_at)
 }

@@ -4,13 +4,14 @@
 use crate::collection::{PersonReason, WorkerGroup};
 use crate::command::{ClaimWork, ProviderAccount};
 use crate::ids::{ProviderId, SessionId, SourceId};
-use crate::ledger::lease::claims::{ServedLanes, lanes_served_by};
+use crate::ledger::attempt::attempts::allows_mode;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::state::{Invoice, Lane};
 use crate::limits::{WORKER_GROUPS_MAX, WORKER_SESSIONS_MAX};
+use crate::rule;
 
 /// The workers that run now.
-pub(super) struct Workers<'a> {
+pub(crate) struct Workers<'a> {
     /// For each group: the invoices that it can charge, and whether its provider is paused.
     groups: Vec<(ServedLanes, bool)>,
     cx: &'a Context,
@@ -53,7 +54,7 @@ fn lane_needed(invoice: &Invoice) -> Lane {
     lane
 }
 
-pub(super) fn running_workers(cx: &Context) -> Workers<'_> {
+pub(crate) fn running_workers(cx: &Context) -> Workers<'_> {
     let is_paused = |provider: &ProviderId| cx.paused.contains_key(provider);
     let groups = cx
         .extension
@@ -102,7 +103,7 @@ pub(crate) fn would_note_worker(
 
 /// Notes that a worker has claimed under this open session, and forgets the ended sessions. A
 /// worker that finds no room is noted at a later claim.
-pub(super) fn note_worker(cx: &mut Context, session: SessionId, work: Option<&ClaimWork>) {
+pub(crate) fn note_worker(cx: &mut Context, session: SessionId, work: Option<&ClaimWork>) {
     let account = work.map(|work| &work.account);
     let source = work.and_then(|work| work.source.as_ref());
     let groups = cx.extension.workers.get_or_insert_default();
@@ -124,5 +125,48 @@ pub(super) fn note_worker(cx: &mut Context, session: SessionId, work: Option<&Cl
             source: source.cloned(),
             sessions: vec![session],
         });
+    }
+}
+
+/// The lanes whose invoices one worker can charge. A [`Lane`] is the queue of the invoices that need
+/// the same table, provider account and worker version.
+pub(crate) struct ServedLanes {
+    pub source: u64,
+    /// None: the worker names no account.
+    pub account: Option<u64>,
+    /// The ledger allows new attempts in the worker's mode.
+    pub may_begin: bool,
+    /// False: the worker is older than 0.6.
+    pub compares_books: bool,
+}
+
+impl ServedLanes {
+    pub fn contains(&self, lane: &Lane) -> bool {
+        (self.reads(lane) || !rule!(ClaimsFollowSource))
+            && (self.compares_books || !lane.has_books)
+            && match (self.account, lane.account) {
+                (None, _) => !lane.newer_worker,
+                (Some(_), 0) => self.may_begin,
+                (Some(own), other) => own == other || !rule!(ClaimsFollowAccount),
+            }
+    }
+
+    /// Whether the worker reads the lane's table, or the lane has none.
+    pub fn reads(&self, lane: &Lane) -> bool {
+        lane.source == 0 || lane.source == self.source
+    }
+}
+
+/// Returns the lanes whose invoices a worker with this account and table can charge.
+pub(crate) fn lanes_served_by(
+    cx: &Context,
+    account: Option<&ProviderAccount>,
+    source: Option<&SourceId>,
+) -> ServedLanes {
+    ServedLanes {
+        source: Lane::of_source(source),
+        account: account.map(|own| Lane::of_account(&own.provider, &own.account, own.live)),
+        may_begin: account.is_none_or(|own| allows_mode(cx, &own.provider, own.live)),
+        compares_books: true,
     }
 }

@@ -4,26 +4,22 @@
 
 use billing_account::Question;
 
-use super::awaited::{admit_early_entries, check_no_running_payment};
-use super::decisions::append_facts;
-use super::status::{MoneyChangeCause, append_fact, change_money, withdraw_outdated};
-use crate::audit::AuditEvent;
-use crate::collection::UnpaidCause;
+use super::after_attempt::forget_amount_refusals;
+use super::awaited::admit_early_entries;
+use super::change::{append_facts, change_money};
+use super::journal::append_fact;
+use super::status::MoneyChangeCause;
 use crate::command::{StateDebt, SubmitInvoice};
-use crate::debt::{FormerPayer, Owner, Stated};
-use crate::ids::{AmountMinor, CustomerId};
+use crate::debt::{FormerPayer, Owner, Stated, StopReason};
+use crate::ids::CustomerId;
 use crate::journal::FactKind;
-use crate::ledger::UNCHANGED;
-use crate::ledger::attempt::invoices::{
-    check_not_charged, check_same_bill, close_invoice, store_submission,
-};
+use crate::ledger::attempt::ends::{end_request, withdraw_outdated};
+use crate::ledger::attempt::invoices::{check_not_charged, check_same_bill, store_submission};
 use crate::ledger::attempt::payments::close_object;
+use crate::ledger::attempt::unsent::note_new_payer;
 use crate::ledger::lease::holders::held_by_other;
-use crate::ledger::legacy::causes::decline_cause;
-use crate::ledger::orders::requests::end_request;
-use crate::ledger::own_charge::unsent::note_new_payer;
 use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::invoice_handle::{InvoiceHandle, UNCHANGED};
 use crate::ledger::record::state::{Invoice, Phase, Submission};
 use crate::limits::FORMER_PAYERS_MAX;
 use crate::rejection::{Rejection, invalid};
@@ -334,77 +330,13 @@ fn correct_late(
     }
 }
 
-/// Forgets the declines that another amount due makes obsolete, and requeues an invoice that
-/// failed because its amount was refused. An application asks for its next attempt by itself.
-///
-/// If the provider has refused 0.30 as too small, the same card may pay 30.00. A card that
-/// lacked 80 may pay 40 at once. A stolen card and a returned debit stay refused.
-pub(crate) fn forget_amount_refusals(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    is_lower: bool,
-) {
-    let changed = invoice.change();
-    let attempts = changed.slot.attempts();
-    if let Some(order) = &mut changed.extension.order {
-        order.declines.retain(|decline| {
-            let attempt = attempts.iter().find(|own| own.number == decline.attempt);
-            match attempt.and_then(decline_cause) {
-                Some(UnpaidCause::AmountRefused) => false,
-                Some(UnpaidCause::LackOfFunds) => !(is_lower && decline.retry_at.is_some()),
-                _ => true,
-            }
-        });
-    }
-    // An outside payment has an attempt number, and no terms.
-    let newest = attempts.iter().rfind(|attempt| attempt.terms.is_some());
-    if newest.and_then(decline_cause) == Some(UnpaidCause::AmountRefused)
-        && changed.phase == Phase::Failed
-        && changed.owner() != Some(Owner::Api)
-        && !changed.needs_operator_to_restart()
-    {
-        close_invoice(
-            cx,
-            invoice,
-            Phase::Ready,
-            AuditEvent::Requeued { reason: None },
-        );
-    }
-}
-
-impl InvoiceHandle {
-    /// Makes `owner` the owner of a stated debt.
-    pub(crate) fn adopt(&mut self, owner: Owner) {
-        let stated = self.stated().map(|stated| Stated { owner, ..stated });
-        if self.extension.stated != stated {
-            self.change().extension.stated = stated;
-        }
-    }
-}
-
 impl Invoice {
-    /// Returns the owner and the revision of the debt, or None if it was never submitted.
-    pub(crate) fn stated(&self) -> Option<Stated> {
-        self.extension.stated.or_else(|| self.stated_by_release_3())
-    }
-
     /// Whether the statement is a deliberate correction by a sender who may make one. An operator
     /// also corrects the total of own charges, because their application may run no worker.
     fn is_corrected_by(&self, debt: &StateDebt) -> bool {
         let is_by_operator = debt.owner == Owner::Operator && debt.correct_attempted;
         self.stated().is_some_and(|stated| debt.replaces(stated))
             || (is_by_operator && self.has_own_charges())
-    }
-
-    /// Returns who may correct the debt, or None if it was never submitted.
-    pub(crate) fn owner(&self) -> Option<Owner> {
-        self.stated().map(|stated| stated.owner)
-    }
-
-    /// Whether an application owns the invoice, and has not requested a charge yet. No worker
-    /// charges such an invoice.
-    pub(crate) fn waits_for_order(&self) -> bool {
-        self.extension.order.is_none() && self.owner() == Some(Owner::Api)
     }
 
     /// Refuses a table's command on an application's invoice, and an application's on a table's.
@@ -462,17 +394,16 @@ impl Invoice {
             && extension.order.is_none()
             && extension.sharing.is_none()
     }
+}
 
-    /// Whether the invoice is PAID or CANCELLED.
-    pub(crate) fn is_settled(&self) -> bool {
-        matches!(self.phase, Phase::Paid | Phase::Cancelled)
+/// Refuses a new charge with `NotDue` while the invoice is postponed because a payment from
+/// before a restore is still running. For example, while such a debit of 80 is running, a call
+/// must not take 80 from a card.
+pub(crate) fn check_no_running_payment(cx: &Context, invoice: &Invoice) -> Result<(), Rejection> {
+    let due_in_ms = cx.scalars.now.ms_until(invoice.next_try);
+    if invoice.extension.stop_reason == Some(StopReason::PaymentRunning) && due_in_ms > 0 {
+        let invoice = invoice.id.clone();
+        return Err(Rejection::NotDue { invoice, due_in_ms });
     }
-
-    /// Writes `amount` into the attempts that have none, and so stand for the invoice's amount. An
-    /// attempt for 80 must stay at 80 when the debt becomes 85.
-    pub(crate) fn pin_amounts(&mut self, amount: AmountMinor) {
-        for extension in self.slot.extensions_mut(|attempt| attempt.terms.is_some()) {
-            extension.amount.get_or_insert(amount);
-        }
-    }
+    Ok(())
 }

@@ -3,29 +3,29 @@
 
 use billing_account::{Account, Line, Question};
 
+use super::additions::takes_totals;
+use super::change::change_money;
+use super::journal::{append_fact, audit_entry, new_fact, note_money_in, posting_of};
 use super::returns::{count_again, record_return, verify};
-use super::status::{MoneyChangeCause, append_fact, change_money, new_fact};
+use super::second_ids::{asks_about_second_id, id_of_own_payment, record_second_id};
+use super::status::MoneyChangeCause;
+use super::unchecked::note_unchecked_payment;
+use super::waivers::give_up_with_cancellation;
 use crate::audit::AuditEvent;
 use crate::command::{Charged, MarkInvoicePaid, RecordEntry};
-use crate::debt::Owner;
+use crate::debt::{Owner, Stated};
 use crate::entry::{EntryKind, Row, VoidReason};
 use crate::ids::{AmountMinor, AttemptNumber, FencingToken, Reference};
-use crate::journal::{Doubt, EntryDate, FactKind, Origin, Posting};
+use crate::journal::{Doubt, FactKind, Origin, Posting};
+use crate::ledger::attempt::attempts::check_key;
 use crate::ledger::attempt::invoices::{check_not_charged, put_in_review};
-use crate::ledger::attempt::payments::{ReportedAttempt, check_entry};
+use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::lease::holders::end_lease_by_command;
-use crate::ledger::own_charge::payment::id_of_own_payment;
-use crate::ledger::own_charge::second_ids::{asks_about_second_id, record_second_id};
-use crate::ledger::own_charge::shared_ids::note_unchecked_payment;
-use crate::ledger::own_charge::waivers::give_up_with_cancellation;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Charge, Invoice, Phase};
-use crate::ledger::rows::readings::takes_totals;
-use crate::ledger::sharing::candidates::note_money_in;
-use crate::limits::{ENTRIES_MAX, FACTS_MAX};
 use crate::money::Money;
-use crate::rejection::{Bound, Rejection, invalid};
+use crate::rejection::{Rejection, invalid};
 use crate::reply::{AttemptState, Reply, ReviewReason};
 
 /// The amount of an entry that names none: the amount due, or else the gap.
@@ -38,14 +38,6 @@ fn rest_of(account: &Account) -> u64 {
 }
 
 impl Invoice {
-    /// A void entry makes room for a new one, until the journal is full.
-    pub(crate) fn check_entry_limit(&self, account: &Account) -> Result<(), Rejection> {
-        let lines = &account.book.lines;
-        let standing = lines.iter().filter(|line| line.void.is_none()).count();
-        Bound::ChargesPerInvoice.check(standing + account.book.open_disputes.len(), ENTRIES_MAX)?;
-        Bound::ChargesPerInvoice.check(self.journal().len(), FACTS_MAX)
-    }
-
     /// Whether a transfer of this amount pays all that is due on a row. It then has the result of
     /// one without an amount. A row without a total must show no sign of money, because its
     /// remainder may have that transfer subtracted already.
@@ -59,17 +51,9 @@ impl Invoice {
 
     /// Returns the doubt about a new entry from outside, if a job or a file may have subtracted that
     /// entry from the debt already.
-    pub(super) fn doubt_after_lowering(&self, account: &Account, entry: &Posting) -> Option<Doubt> {
+    pub(crate) fn doubt_after_lowering(&self, account: &Account, entry: &Posting) -> Option<Doubt> {
         let may_be_subtracted = self.is_lowered_by_job() || self.predates_open_amount(entry);
         (may_be_subtracted && !account.is_given_up()).then_some(Doubt::MaybeSubtracted)
-    }
-
-    /// Whether the debt is an open amount, and the entry's money has moved before its statement. A
-    /// row that has adopted the invoice says by itself what it counts.
-    pub(super) fn predates_open_amount(&self, entry: &Posting) -> bool {
-        let dates = entry.date.zip(self.extension.open_amount_at);
-        self.owner() != Some(Owner::Source)
-            && dates.is_some_and(|(moved, stated_at)| moved.at < stated_at)
     }
 
     /// Returns what a new payment contradicts, if anything. `made_by`: the attempt that has made
@@ -145,25 +129,6 @@ pub(super) fn record_kind(
         EntryKind::Refund { .. } | EntryKind::Dispute { .. } => {
             record_return(cx, invoice, record, false)
         }
-    }
-}
-
-/// Builds the entry of a command. Without a date, the money has moved now.
-pub(crate) fn posting_of(cx: &Context, record: &RecordEntry) -> Posting {
-    Posting {
-        id: record.id.clone(),
-        kind: record.kind.clone(),
-        amount: record.amount,
-        currency: record.currency,
-        date: Some(EntryDate {
-            at: record.at.or(cx.act.at).unwrap_or(cx.wall_earliest()),
-            day: cx.act.day,
-        }),
-        test: record.test,
-        own: false,
-        pays_rest: false,
-        number: None,
-        share_of: None,
     }
 }
 
@@ -398,16 +363,6 @@ fn repeat_money_in(
     invoice.status_reply()
 }
 
-pub(crate) fn audit_entry(cx: &mut Context, invoice: &Invoice, entry: &Posting) {
-    let what = AuditEvent::EntryRecorded {
-        id: entry.id.clone(),
-        kind: entry.kind.clone(),
-        amount: entry.amount.map_or(0, AmountMinor::get),
-        currency: entry.currency.or(invoice.currency()),
-    };
-    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
-}
-
 /// Checks a transfer or credit note. Returns true if it is a repeat, also of an amount that was
 /// corrected since. Refuses the id of another entry, and of one that was struck or undone.
 fn is_typed_again(
@@ -591,5 +546,48 @@ impl Invoice {
             FactKind::Corrected { entry, amount, .. } => entry == id && *amount == wanted,
             _ => false,
         })
+    }
+}
+
+/// Refuses a wrong key, and a test payment on a live ledger.
+pub(crate) fn check_entry(
+    cx: &Context,
+    known: Option<&Invoice>,
+    record: &RecordEntry,
+) -> Result<(), Rejection> {
+    let id = &record.invoice;
+    let is_payment = record.kind == EntryKind::Payment;
+    match &record.key {
+        Some(_) if !is_payment => {
+            return Err(invalid("idempotency_key", "empty, except for a payment"));
+        }
+        Some(key) => check_key(cx, id, key)?,
+        None => {}
+    }
+    if record.test && is_payment && cx.extension.live.is_some() {
+        // A rehearsal on a copy of this ledger has the same keys.
+        let attempt = record
+            .key
+            .as_ref()
+            .and_then(|key| known?.attempt(key.number));
+        if attempt
+            .and_then(|attempt| attempt.terms.as_ref())
+            .is_none_or(|terms| terms.live)
+        {
+            return Err(invalid("test", "false: this ledger charges real money"));
+        }
+    }
+    Ok(())
+}
+
+impl Invoice {
+    /// Whether a job's lower amount is the newest version of the debt. That amount may be only the
+    /// rest after a deposit or a credit note that the ledger does not know yet.
+    ///
+    /// For example, a job lowers 80 to 50, and a transfer of 30 is recorded later. Only the owner
+    /// knows whether the customer owes 80 or 50 in all.
+    fn is_lowered_by_job(&self) -> bool {
+        let is_corrected = |stated: Stated| stated.owner == Owner::Api && stated.revision > 1;
+        self.extension.stated_by_request.is_some() && self.stated().is_some_and(is_corrected)
     }
 }

@@ -1,37 +1,46 @@
-//! Decides how much a customer owes on an invoice, and what follows when money moves.
+//! Records what happens to an invoice's money, and what follows for its status.
 //!
-//! An invoice's money is a *journal*: a list of facts that only grows. The balance is a pure
-//! function of it. An entry is a payment, transfer, credit note, refund or dispute. The debt is the
+//! An invoice's money is a *journal*: a list of facts that only grows. `billing-account` computes the
+//! balance from it. An entry is a payment, transfer, credit note, refund or dispute. The debt is the
 //! invoice's total, which its owner *states*: an operator, an application or a database table. See
 //! docs/internals/balance.md and docs/internals/debts.md.
 //!
-//! These files compute, and change nothing. Read them in this order:
-//! - `book.rs`: which facts count.
-//! - `balance.rs`: the sums, with a restore's gap from `gap.rs`.
-//! - `refunds.rs`: whether a refund has returned an overpayment, or was a gift.
-//! - `own_sum.rs` and `goodwill.rs` take the place of those two for an application's own invoice.
-//! - `account.rs`: the whole function, with the questions for an operator. `account_cache.rs` keeps
-//!   its result during a change.
-//! - `next_step.rs`, `movements.rs`, `views.rs`: what readers see.
-//!
 //! These files check a command, and append its facts:
-//! - `entries.rs`: payments, transfers and credit notes. `returns.rs`: refunds and disputes.
-//! - `decisions.rs`: an operator cancels, requeues, or answers a question.
-//! - `undo.rs`: an operator strikes, corrects or undoes.
 //! - `debts.rs` states and corrects debts. `awaited.rs` keeps what arrives before its debt.
-//! - `payers.rs` asks about a payment by another customer than the invoice's.
-//! - `lost_changes.rs` asks about the changes that a restore may have lost.
-//! - `status.rs` then brings the status and the open attempt in line with the balance.
+//! - `entries.rs`: payments, transfers and credit notes. `returns.rs`: refunds and disputes.
+//! - `cancellation.rs`, `requeue.rs`, `decisions.rs` and `undo.rs`: an operator's decisions.
+//! - `second_ids.rs`, `doubts.rs`, `unrecorded.rs` and `unchecked.rs` add what an own invoice needs.
+//!
+//! They all append through `journal.rs`, inside of `change_money` in `change.rs`. That runs the rest:
+//! - `one_sum.rs` and `waivers.rs` keep the one sum of an own invoice.
+//! - `payers.rs` and `early_entries.rs` compare entries with the debt.
+//! - `status.rs` brings the status in line with the balance.
+//! - `after_attempt.rs` follows the end of an attempt, as it does for `attempt_end.rs`.
+//!
+//! `next_step.rs` says what a person must do about the account. `older/` converts the records of earlier
+//! releases, and `additions.rs` has the places at which those releases differ.
 
-pub(super) mod account_cache;
+pub(super) mod additions;
+pub(super) mod after_attempt;
+pub(super) mod attempt_end;
 pub(super) mod awaited;
+pub(super) mod cancellation;
+pub(super) mod change;
 pub(super) mod debts;
 pub(super) mod decisions;
+pub(super) mod doubts;
+mod early_entries;
 pub(super) mod entries;
-pub(super) mod lost_changes;
+pub(super) mod journal;
 pub(super) mod next_step;
-mod payers;
+pub(super) mod older;
+mod one_sum;
+pub(super) mod payers;
+pub(super) mod requeue;
 pub(super) mod returns;
+pub(super) mod second_ids;
 pub(super) mod status;
+pub(super) mod unchecked;
 pub(super) mod undo;
-pub(super) mod views;
+mod unrecorded;
+pub(super) mod waivers;

@@ -1,5 +1,5 @@
-//! Says what a person must do next about an invoice. A refund comes last, because each open
-//! question can change its sum. Changes nothing.
+//! Says what a person must do next about an account. A refund comes last, because each open question
+//! can change its sum. Changes nothing.
 
 use std::cmp::Reverse;
 
@@ -8,92 +8,13 @@ use billing_account::{Account, Line, Question};
 use crate::debt::{InvoiceNextStep, NextStepKind};
 use crate::entry::EntryKind;
 use crate::ids::Reference;
-use crate::ledger::Ledger;
-use crate::ledger::record::state::{Invoice, Phase};
 
-fn step(kind: NextStepKind, entry: Option<&Reference>, amount: u64) -> InvoiceNextStep {
+pub(crate) fn step(kind: NextStepKind, entry: Option<&Reference>, amount: u64) -> InvoiceNextStep {
     InvoiceNextStep {
         kind,
         entry: entry.cloned(),
         amount,
         other_invoice: None,
-    }
-}
-
-impl Ledger {
-    /// Returns what a person must do next about the invoice, or None if it needs no decision.
-    /// Outside REVIEW, that is only to state a missing debt, or [`step_outside_review`].
-    /// In REVIEW, the order is: state the debt, resolve the attempt, accept the sums
-    /// of an upgrade, decide about another customer's payment, answer about a row, split a payment,
-    /// state the total, decide about an entry, check a lost change, wait for a dispute, refund.
-    pub(crate) fn next_step(
-        &self,
-        invoice: &Invoice,
-        account: &Account,
-    ) -> Option<InvoiceNextStep> {
-        let is_in_review = matches!(invoice.phase, Phase::Review(_));
-        let is_awaited = invoice.awaits_debt() && invoice.phase == Phase::Ready;
-        if is_awaited || (is_in_review && invoice.submission.is_none()) {
-            return Some(step(NextStepKind::StateDebt, None, 0));
-        }
-        if !is_in_review {
-            return step_outside_review(account);
-        }
-        if invoice.unresolved_attempt().is_some() {
-            return Some(step(NextStepKind::ResolveAttempt, None, 0));
-        }
-        if account.rule_change.is_some() {
-            return Some(step(NextStepKind::AcceptNewRules, None, 0));
-        }
-        if let Some(payment) = account.book.asked_payments().next() {
-            let kind = NextStepKind::ConfirmOrStrike;
-            return Some(step(kind, Some(payment.id()), payment.amount));
-        }
-        self.step_about_row(invoice, account)
-            .or_else(|| self.step_about_shares(invoice, account))
-            .or_else(|| account.is_money_unsure.then(InvoiceNextStep::state_total))
-            .or_else(|| step_about_entry(account))
-            .or_else(|| step_about_lost_change(account))
-            .or_else(|| Some(step_about_overpayment(account)))
-    }
-
-    fn step_about_row(&self, invoice: &Invoice, account: &Account) -> Option<InvoiceNextStep> {
-        if let Some(open) = account.rise {
-            return Some(step(NextStepKind::AcceptRise, None, open.get()));
-        }
-        if let Some(newest) = &account.copy {
-            let waiting = self.copies_of(invoice).next();
-            return Some(InvoiceNextStep {
-                other_invoice: Some(waiting.map_or(newest, |copy| &copy.id).clone()),
-                ..step(NextStepKind::DecideVoidRow, None, account.held())
-            });
-        }
-        let void = invoice.extension.awaited_void_row.as_ref()?;
-        Some(InvoiceNextStep {
-            other_invoice: Some(void.invoice.clone()),
-            ..step(NextStepKind::AwaitVoidRow, None, void.held)
-        })
-    }
-
-    fn step_about_shares(&self, invoice: &Invoice, account: &Account) -> Option<InvoiceNextStep> {
-        for offer in invoice.offers() {
-            if let Some(other) = self.invoices_awaiting_split(invoice, &offer.id).next() {
-                let lacking = other.account().sums.lacking();
-                return Some(InvoiceNextStep {
-                    other_invoice: Some(other.id.clone()),
-                    ..step(NextStepKind::SplitPayment, Some(&offer.id), lacking)
-                });
-            }
-        }
-        let (holder, payment) = invoice.share_question()?;
-        Some(InvoiceNextStep {
-            other_invoice: Some(holder.clone()),
-            ..step(
-                NextStepKind::TakeShare,
-                Some(payment),
-                account.sums.lacking(),
-            )
-        })
     }
 }
 
@@ -112,7 +33,7 @@ pub(crate) fn step_outside_review(account: &Account) -> Option<InvoiceNextStep> 
     }
 }
 
-fn step_about_entry(account: &Account) -> Option<InvoiceNextStep> {
+pub(crate) fn step_about_entry(account: &Account) -> Option<InvoiceNextStep> {
     // There is no sum to keep or refund before a dispute is decided, or a refund explained.
     let lacks_sum = account.awaits_dispute()
         || (account.balance.to_refund == 0
@@ -162,13 +83,13 @@ fn step_about_entry(account: &Account) -> Option<InvoiceNextStep> {
     Some(step(kind, Some(line.id()), amount))
 }
 
-fn step_about_lost_change(account: &Account) -> Option<InvoiceNextStep> {
+pub(crate) fn step_about_lost_change(account: &Account) -> Option<InvoiceNextStep> {
     let reference = &account.lost_change()?.reference;
     let due = account.balance.due;
     Some(step(NextStepKind::CheckLostChange, Some(reference), due))
 }
 
-fn step_about_overpayment(account: &Account) -> InvoiceNextStep {
+pub(crate) fn step_about_overpayment(account: &Account) -> InvoiceNextStep {
     let to_refund = account.balance.to_refund;
     if let Some(dispute) = account
         .book

@@ -1,20 +1,17 @@
-//! Records the money that goes back from a payment, and what else the provider shows about it: an
-//! open or won dispute, a refund that has failed, a debit. Each of these is a fact of its own, and
-//! they may come in any order.
+//! Records the money that goes back from a payment, and what reverses that. Each is a fact in the journal.
 
 use billing_account::{Account, Line};
 
-use super::entries::{audit_entry, posting_of};
-use super::status::{MoneyChangeCause, append_fact, change_money, new_fact};
-use super::undo::audit_correction;
+use super::change::change_money;
+use super::doubts::doubt_money_back;
+use super::journal::{append_fact, audit_entry, new_fact, posting_of};
+use super::status::MoneyChangeCause;
 use crate::audit::AuditEvent;
-use crate::command::{LowerDispute, PaymentNews, RecordEntry, ReportDisputeStage, ReportOnPayment};
+use crate::command::{PaymentNews, RecordEntry, ReportOnPayment};
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, Detail, Evidence, FencingToken, Reference};
-use crate::journal::{DisputeStage, Doubt, Fact, FactKind, OpenDispute, Origin, Posting};
-use crate::ledger::collection::failed_refunds::note_failed_refund;
-use crate::ledger::own_charge::money_back::doubt_money_back;
-use crate::ledger::record::context::Context;
+use crate::journal::{DisputeStage, Doubt, Fact, FactKind, Origin, Posting};
+use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::money::Money;
 use crate::rejection::{Rejection, invalid};
@@ -176,157 +173,6 @@ pub(crate) fn count_again(cx: &mut Context, invoice: &mut InvoiceHandle, shown: 
     append_fact(cx, invoice, FactKind::Verified { entry });
 }
 
-/// Records what the provider shows about a payment. Refuses a payment that is not recorded.
-pub(crate) fn report_on_payment(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    report: &ReportOnPayment,
-) -> Result<Reply, Rejection> {
-    let account = invoice.account();
-    let Some(payment) = payment_of(&account, Some(&report.payment))? else {
-        return invoice.status_reply();
-    };
-    match &report.news {
-        // This changes no money, so a settled record of an earlier release stays as it is.
-        PaymentNews::IsDebit if payment.is_debit || !invoice.has_journal() => {}
-        PaymentNews::IsDebit => {
-            let payment = report.payment.clone();
-            append_fact(cx, invoice, FactKind::Debit { payment });
-        }
-        PaymentNews::DisputeOpened { id, amount } => {
-            let dispute = OpenDispute {
-                id: id.clone(),
-                payment: report.payment.clone(),
-                amount: *amount,
-                opened_at: report.at.unwrap_or(cx.wall_earliest()),
-            };
-            open_dispute(cx, invoice, &account, dispute)?;
-        }
-        PaymentNews::Failed if payment.is_verified || *payment.kind() != EntryKind::Payment => {
-            return Err(invalid(
-                "payment_id",
-                "that of a payment that an operator has resolved",
-            ));
-        }
-        PaymentNews::DisputeWon { .. } | PaymentNews::RefundFailed { .. } | PaymentNews::Failed => {
-            reverse(cx, invoice, &account, report)?
-        }
-    }
-    invoice.status_reply()
-}
-
-/// Gives a lost dispute a lower amount. For example, a bank takes all of a payment of 80, and
-/// later returns the 20 that were refunded before. A void dispute stays void.
-pub(crate) fn lower_dispute(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    lower: &LowerDispute,
-) -> Result<Reply, Rejection> {
-    let account = invoice.account();
-    let line = account
-        .book
-        .line(&lower.dispute)
-        .filter(|line| line.is_dispute() && line.kind().payment() == Some(&lower.payment))
-        .filter(|line| !account.book.is_copied_dispute(line))
-        .ok_or_else(|| invalid("entry_id", "that of a lost dispute of this payment"))?;
-    if line.void.is_some() || line.posting.amount <= Some(lower.amount) {
-        return invoice.status_reply();
-    }
-    invoice.check_room()?;
-    change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
-        let corrected = FactKind::Corrected {
-            entry: lower.dispute.clone(),
-            amount: lower.amount,
-            date: line.posting.date,
-        };
-        append_fact(cx, invoice, corrected);
-        audit_correction(cx, invoice, &lower.dispute, lower.amount, None);
-        if let Some(currency) = invoice.currency().filter(|_| line.counts) {
-            let kept = Money::new(lower.amount.get(), currency);
-            let why = format!(
-                "the bank took back {kept} of {} in {}",
-                lower.payment, lower.dispute
-            );
-            invoice.change().notes_mut().reason = Detail::new(&why).ok();
-        }
-    });
-    invoice.status_reply()
-}
-
-/// Records that a dispute is an inquiry, or has taken the money. Changes nothing once the ledger
-/// knows the bank's decision, because that is in a month's list already.
-pub(crate) fn report_dispute_stage(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    report: &ReportDisputeStage,
-) -> Result<Reply, Rejection> {
-    let account = invoice.account();
-    let Some(payment) = payment_of(&account, Some(&report.payment))? else {
-        return invoice.status_reply();
-    };
-    let id = &report.dispute;
-    let journal = invoice.journal();
-    let is_decided = account.book.line(id).is_some() || account.book.is_void(id);
-    if is_decided || dispute_stage(&journal, id) >= Some(report.stage) {
-        return invoice.status_reply();
-    }
-    invoice.check_room()?;
-    // The months before the upgrade were exported without this movement.
-    let is_from_before_upgrade = journal.iter().any(|fact| {
-        matches!(&fact.kind, FactKind::DisputeOpened(known) if known.id == *id)
-            && fact.recorded_at < cx.extension.totals_since
-    });
-    let taken_at = report.at.filter(|_| !is_from_before_upgrade);
-    let fact = match report.stage {
-        DisputeStage::Inquiry => FactKind::Inquiry {
-            dispute: id.clone(),
-        },
-        DisputeStage::Chargeback => FactKind::Chargeback(Box::new(OpenDispute {
-            id: id.clone(),
-            payment: report.payment.clone(),
-            amount: AmountMinor::new(report.amount.get().min(payment.amount))?,
-            opened_at: taken_at.unwrap_or(cx.wall_earliest()),
-        })),
-        _ => return Err(invalid("stage", "one that the ledger knows")),
-    };
-    change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
-        append_fact(cx, invoice, fact);
-    });
-    invoice.status_reply()
-}
-
-/// Changes nothing if the ledger knows the dispute, open or decided.
-fn open_dispute(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    account: &Account,
-    dispute: OpenDispute,
-) -> Result<(), Rejection> {
-    let is_opening =
-        |kind: &FactKind| matches!(kind, FactKind::DisputeOpened(known) if known.id == dispute.id);
-    let is_known = account.book.line(&dispute.id).is_some()
-        || account.book.is_void(&dispute.id)
-        || invoice.journal().iter().any(|fact| is_opening(&fact.kind));
-    if is_known {
-        return Ok(());
-    }
-    invoice.check_entry_limit(account)?;
-    let payment = account.book.line(&dispute.payment);
-    let what = AuditEvent::DisputeOpened {
-        id: dispute.id.clone(),
-        payment: dispute.payment.clone(),
-        amount: dispute.amount,
-        currency: payment
-            .and_then(|line| line.posting.currency)
-            .or(invoice.currency()),
-    };
-    change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
-        cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
-        append_fact(cx, invoice, FactKind::DisputeOpened(Box::new(dispute)));
-    });
-    Ok(())
-}
-
 /// Records that the provider has taken an entry back, even if the ledger has not heard of that
 /// entry yet.
 pub(crate) fn reverse(
@@ -397,7 +243,7 @@ pub(super) fn audit_void(
 }
 
 /// Returns the newest stage of a dispute. None: no gate has reported one.
-pub(super) fn dispute_stage(journal: &[Fact], id: &Reference) -> Option<DisputeStage> {
+pub(crate) fn dispute_stage(journal: &[Fact], id: &Reference) -> Option<DisputeStage> {
     journal.iter().rev().find_map(|fact| match &fact.kind {
         FactKind::Inquiry { dispute } if dispute == id => Some(DisputeStage::Inquiry),
         FactKind::Chargeback(taken) if taken.id == *id => Some(DisputeStage::Chargeback),
@@ -407,7 +253,7 @@ pub(super) fn dispute_stage(journal: &[Fact], id: &Reference) -> Option<DisputeS
 
 /// Returns the recorded payment with this id, also a struck one. None: release 2 has struck it, and
 /// kept only its id.
-fn payment_of<'a>(
+pub(crate) fn payment_of<'a>(
     account: &'a Account,
     id: Option<&Reference>,
 ) -> Result<Option<&'a Line>, Rejection> {
@@ -417,5 +263,23 @@ fn payment_of<'a>(
             Err(invalid("payment_id", "that of a recorded payment"))
         }
         payment => Ok(payment),
+    }
+}
+
+/// Lets the invoice need a person, unless its overpayment covers the refund. `amount` is None if
+/// the ledger has heard only of the failure. The journal's limit bounds the list.
+fn note_failed_refund(
+    cx: &Context,
+    invoice: &mut InvoiceHandle,
+    refund: &Reference,
+    amount: Option<u64>,
+) {
+    // The review of a cancelled invoice would only ask again whether the money was owed.
+    let account = invoice.account();
+    let is_in_review =
+        account.sums.excess() >= amount.unwrap_or(1) && !account.fits_cancelled_debt();
+    if cx.has(Addition::FailedRefunds) && !is_in_review {
+        let failed = &mut invoice.change().extension.failed_refunds;
+        failed.get_or_insert_default().push(refund.clone());
     }
 }

@@ -3,16 +3,12 @@
 
 use billing_leases::Attempt;
 
-use crate::command::Command;
 use crate::ids::WallTime;
-use crate::ledger::Ledger;
 use crate::ledger::collection::case::needs_person;
-use crate::ledger::legacy::Addition;
-use crate::ledger::record::context::Context;
+use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::state::Invoice;
 use crate::limits::CALL_AGAIN_MS_MAX;
 use crate::own_charge::OwnChargeState;
-use crate::reply::Reply;
 
 /// The shortest advice, unless a key expires sooner.
 const SOON_MS: u64 = 1_000;
@@ -21,31 +17,8 @@ const POLL_MS: u64 = 5_000;
 /// The wait for an operator or for the application's own database.
 const MINUTE_MS: u64 = 60_000;
 
-impl Ledger {
-    /// Adds the advice to the reply of a command, if that is the state of an own invoice.
-    pub(crate) fn add_next_call(&self, command: &Command, reply: Reply) -> Reply {
-        let Reply::OwnChargeState(state) = reply else {
-            return reply;
-        };
-        let id = match command {
-            Command::GiveBack(back) => Some(&back.invoice),
-            // `WithRecords` reads none, and its own command has got the advice.
-            other => other.invoices_read().next(),
-        };
-        Reply::OwnChargeState(match id.and_then(|id| self.invoice(id)) {
-            Some(invoice) => Box::new(with_next_call(
-                &self.cx,
-                invoice,
-                *state,
-                self.sum_to_refund(invoice),
-            )),
-            None => state,
-        })
-    }
-}
-
 /// Returns the state with the advice.
-pub(super) fn with_next_call(
+pub(crate) fn with_next_call(
     cx: &Context,
     invoice: &Invoice,
     state: OwnChargeState,

@@ -1,16 +1,15 @@
-//! Says why an application may not charge an invoice now, and which invoices and attempts are its
-//! own.
+//! Says why an application may not charge an invoice now, and which invoices are its own.
 
 use billing_leases::Attempt;
 
-use super::versions::follow_version;
+use super::invoice::versions::follow_version;
 use crate::audit::AuditEvent;
-use crate::debt::Owner;
-use crate::ids::{AttemptNumber, FencingToken, IdempotencyKey, ProviderId, WallTime};
-use crate::ledger::attempt::attempts::{MANUAL, check_charges_allowed, check_not_paused};
-use crate::ledger::attempt::invoices::close_invoice;
-use crate::ledger::lease::holders::{lease_view, review_if_unanswered};
-use crate::ledger::legacy::Addition;
+use crate::debt::{Owner, StopReason};
+use crate::ids::FencingToken;
+use crate::ledger::attempt::attempts::{check_own_charges_allowed, own_key, own_look_up_in_ms};
+use crate::ledger::attempt::invoices::{close_invoice, review_if_unanswered};
+use crate::ledger::collection::deferrals::own_due_at;
+use crate::ledger::lease::holders::lease_view;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
@@ -57,7 +56,7 @@ pub(super) fn update_own_review(cx: &mut Context, invoice: &mut InvoiceHandle) {
 
 /// Returns why a caller gets no permission now, whatever amount it names. `token` is that of
 /// the caller's lease, or NONE. `can_continue`: the caller would send the open attempt's key.
-pub(super) fn own_refusal(
+pub(crate) fn own_refusal(
     cx: &Context,
     invoice: &Invoice,
     token: FencingToken,
@@ -125,25 +124,6 @@ fn own_wait(cx: &Context, invoice: &Invoice) -> Option<OwnChargeState> {
     allowed.err().map(OwnChargeState::Paused)
 }
 
-/// Returns the due date, if one was stated. Any other invoice is dated by the leader's clock. If
-/// that was a year ahead, the application would wait a year, and the ledger would not list it.
-pub(crate) fn own_due_at(cx: &Context, invoice: &Invoice) -> Option<WallTime> {
-    let is_undated = invoice
-        .stated()
-        .is_some_and(|stated| stated.has_due_date == Some(false));
-    if is_undated && cx.has(Addition::OwnPayments) {
-        return None;
-    }
-    invoice.submission.as_ref().map(|debt| debt.due_at)
-}
-
-/// Refuses own charges during a pause, and after a restore until they are allowed.
-pub(crate) fn check_own_charges_allowed(cx: &Context) -> Result<(), Rejection> {
-    check_charges_allowed(cx)?;
-    cx.lease_settings().check_grants_allowed(cx.scalars.now)?;
-    check_not_paused(cx, &ProviderId::new(MANUAL)?)
-}
-
 /// Whether a further holder may send the key of this unresolved attempt.
 pub(super) fn may_continue(cx: &Context, attempt: &Attempt) -> bool {
     attempt.continued_until().is_some() && is_key_honoured(cx, attempt)
@@ -164,47 +144,7 @@ pub(super) fn is_key_honoured_after(cx: &Context, attempt: &Attempt, in_flight_m
     })
 }
 
-/// Returns how long a request with the key of this own attempt may still succeed, or a further
-/// holder may still get a permission. An earlier look-up that finds nothing can be outdated.
-pub(crate) fn own_look_up_in_ms(cx: &Context, invoice: &Invoice, attempt: &Attempt) -> u64 {
-    let continued = attempt
-        .continued_until()
-        .filter(|_| invoice.phase == Phase::Ready);
-    let (continued_until, _) = continued.unwrap_or_default();
-    cx.scalars
-        .now
-        .ms_until(attempt.in_flight_until().max(continued_until))
-}
-
-/// Returns the key of one of the invoice's attempts.
-///
-/// # Panics
-/// Before the bootstrap, when the ledger has no invoices.
-pub(super) fn own_key(cx: &Context, invoice: &Invoice, number: AttemptNumber) -> IdempotencyKey {
-    let ledger = cx.scalars.ledger_id.clone();
-    IdempotencyKey {
-        ledger: ledger.expect("a ledger with invoices has an id"),
-        number,
-        invoice: invoice.id.clone(),
-    }
-}
-
 impl Invoice {
-    /// Whether the invoice's application charges it itself, and no worker may.
-    pub(crate) fn has_own_charges(&self) -> bool {
-        self.extension.own_charges.is_some()
-    }
-
-    /// Refuses the calls of workers and gates on an invoice that its application charges itself.
-    pub(crate) fn check_no_own_charges(&self) -> Result<(), Rejection> {
-        if self.has_own_charges() {
-            let bound = "one that its application does not charge itself: only Begin and Finish \
-                         of OwnChargeService charge this invoice";
-            return Err(invalid("invoice_id", bound));
-        }
-        Ok(())
-    }
-
     /// Whether the invoice can be open with this unresolved attempt. One that has opened again on a
     /// paid invoice cannot.
     fn fits_balance(&self, attempt: &Attempt) -> bool {
@@ -231,5 +171,40 @@ impl InvoiceHandle {
     pub(super) fn give_to_application(&mut self) {
         self.adopt(Owner::Api);
         self.change().extension.own_charges = Some(());
+    }
+}
+
+impl Invoice {
+    /// Refuses an invoice that a worker charges, or on which a payment may run that Begin cannot
+    /// see.
+    pub(super) fn check_not_for_workers(&self) -> Result<(), Rejection> {
+        let attempt = self.unresolved_attempt();
+        let why = if self.extension.row.is_some() || self.owner() == Some(Owner::Source) {
+            "it comes from a table"
+        } else if self.extension.order.is_some() {
+            "its charge was requested from a worker"
+        } else if attempt.is_some_and(|attempt| attempt.own().is_none()) {
+            "it has an open attempt of BeginCharge"
+        } else if self.payable_object().is_some()
+            || self.extension.stop_reason == Some(StopReason::PaymentRunning)
+        {
+            "it has a payment at the provider that can still succeed"
+        } else {
+            return Ok(());
+        };
+        let bound = format!("that of an invoice which no worker charges: {why}");
+        Err(invalid("invoice_id", bound))
+    }
+
+    /// Refuses an invoice that another program has stated, unless a Begin has taken it over.
+    pub(crate) fn check_is_own(&self) -> Result<(), Rejection> {
+        self.check_not_for_workers()?;
+        let awaited = self.extension.awaited.as_ref();
+        let is_of_table = awaited.is_some_and(|awaited| awaited.owner == Some(Owner::Source));
+        if !self.has_own_charges() && (self.submission.is_some() || is_of_table) {
+            let bound = "that of an invoice which no worker charges: another program has stated it";
+            return Err(invalid("invoice_id", bound));
+        }
+        Ok(())
     }
 }

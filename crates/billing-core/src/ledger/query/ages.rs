@@ -3,8 +3,9 @@
 use billing_leases::Attempt;
 
 use super::reads::scan;
-use crate::ids::{FencingToken, InvoiceId, WallTime};
+use crate::ids::{InvoiceId, WallTime};
 use crate::ledger::Ledger;
+use crate::ledger::collection::case::attempted_or_due_at;
 use crate::ledger::record::state::Invoice;
 use crate::limits::PAGE_MAX;
 use crate::reply::{InvoiceStatus, ScanPage};
@@ -57,18 +58,4 @@ impl Ledger {
             | InvoiceStatus::Failed => page(attempted_or_due_at),
         }
     }
-}
-
-pub(crate) fn attempted_or_due_at(invoice: &Invoice) -> Option<WallTime> {
-    let begun = invoice.slot.attempts().iter().rev().find_map(|attempt| {
-        let valid_for_ms = match attempt.opened_by {
-            // An operator opened it to withdraw a payment. Its key was never valid.
-            FencingToken::NONE => attempt.terms.as_ref().map(|_| 0)?,
-            _ => attempt.terms.as_ref()?.valid_for.get(),
-        };
-        Some(WallTime(
-            attempt.not_after_wall.0.saturating_sub(valid_for_ms),
-        ))
-    });
-    begun.or(invoice.submission.as_ref().map(|bill| bill.due_at))
 }

@@ -1,20 +1,19 @@
 //! Answers reads. Nothing here changes the replicated state.
 //!
-//! - `reads.rs` returns single invoices, pages of invoices, counts and the audit log.
-//! - `listing.rs` has an invoice's search keys and amounts, which `derive_listing.rs` derives.
-//! - `listings.rs` indexes them, and `report.rs` reads the sums.
-//! - `own_names.rs` finds an application's invoice by a reference or a payment's id.
-//! - `newest.rs` lists the invoices in the order of their submission, the newest first.
-//! - `period.rs` finds the movements of money in a period.
-//! - `ages.rs` says how long invoices have waited, for monitoring.
-//! - `workload.rs` counts the invoices on which a worker can act now, for the web UI.
+//! - `reads.rs` returns single invoices, pages of invoices, counts and the audit log. `archived.rs` does
+//!   the same for a record from the disk, and `newest.rs` lists the newest invoices.
+//! - `own_charge.rs` returns what an application and the leader ask about own charges.
+//! - `money.rs` and `next_step.rs` say what readers see of an invoice's money, and what a person must do.
+//! - `collection.rs` lists the invoices by who must act next.
+//! - `report.rs`, `period.rs`, `ages.rs` and `workload.rs` return the sums of the whole ledger.
 
-pub(super) mod ages;
-mod derive_listing;
-pub(super) mod listing;
-pub(super) mod listings;
+mod ages;
+mod archived;
+mod collection;
+mod money;
 mod newest;
-mod own_names;
+mod next_step;
+mod own_charge;
 pub(super) mod period;
 pub(super) mod reads;
 mod report;

@@ -1,9 +1,9 @@
 //! Lists the invoices in memory, the newest first. Changes nothing.
 
-use super::listing::ListPlace;
 use super::reads::InvoiceFilter;
 use crate::ids::{CustomerId, InvoiceId};
 use crate::ledger::Ledger;
+use crate::ledger::tables::listing::ListPlace;
 
 impl Ledger {
     /// Returns the invoices in memory from the first one behind `after`, each with its customer. It

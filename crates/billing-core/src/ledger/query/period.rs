@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::listing::SearchKey;
 use super::reads::scan;
 use crate::day::Day;
 use crate::ids::{InvoiceId, WallTime};
 use crate::ledger::Ledger;
-use crate::ledger::record::packed::unpack;
 use crate::ledger::record::state::Invoice;
+use crate::ledger::tables::listing::SearchKey;
+use crate::ledger::tables::packed::unpack;
 use crate::limits::PAGE_MAX;
 use crate::query::{InvoiceMovements, MovementFilter, Period};
 use crate::reply::ScanPage;

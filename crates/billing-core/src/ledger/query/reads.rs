@@ -2,28 +2,34 @@
 
 use std::borrow::Cow;
 
-use super::listing::{Group, Listing, SearchKey};
+use super::money::money_view;
 use crate::audit::{AuditEvent, AuditRecord, ChainHash};
+use crate::collection::CollectionView;
 use crate::command::ProviderAccount;
+use crate::command::finding::{ComparedSide, Finding};
 use crate::currency::Currency;
+use crate::debt::RegisteredSource;
 use crate::ids::{
-    Actor, ClusterTime, CustomerId, Evidence, FencingToken, HolderId, IdempotencyKey, InvoiceId,
-    LedgerId, ProviderId, Reference, WallTime,
+    Actor, ClusterTime, CustomerId, Detail, Evidence, FencingToken, HolderId, IdempotencyKey,
+    InvoiceId, LedgerId, ProviderId, Reference, SessionId, SourceId, WallTime,
 };
 use crate::ledger::Ledger;
 use crate::ledger::attempt::attempts::open_attempt_view;
-use crate::ledger::collection::reads::collection_view;
+use crate::ledger::collection::case::case_of;
+use crate::ledger::collection::workers::running_workers;
 use crate::ledger::lease::holders::lease_view;
-use crate::ledger::legacy::Addition;
-use crate::ledger::legacy::either::money_view;
-use crate::ledger::orders::requests::order_view;
-use crate::ledger::record::index::is_listed;
+use crate::ledger::own_charge::invoice::view::own_charge_view;
+use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::state::{Invoice, Phase};
+use crate::ledger::tables::index::is_listed;
+use crate::ledger::tables::listing::{Group, Listing, SearchKey};
+use crate::ledger::worker::orders::requests::order_view;
+use crate::ledger::worker::rows::remainders::has_payments_query;
 use crate::limits::{ALL_PROVIDERS, PAGE_MAX};
 use crate::recent::merge_sorted;
 use crate::rejection::Rejection;
 use crate::reply::{
-    Bill, InvoiceStatus, InvoiceView, LeaseEvents, LeaseView, ObjectToClose, ScanPage,
+    Bill, InvoiceStatus, InvoiceView, LeaseEvents, LeaseView, ObjectToClose, ScanPage, SessionView,
 };
 
 /// Selects the invoices of a list. An invoice must match every field that is set.
@@ -68,7 +74,7 @@ impl InvoiceFilter {
 
     /// Whether the invoice matches every field that is set. The record of a removed debt, which
     /// keeps only an attempt number, never matches.
-    pub(crate) fn matches(&self, invoice: &Invoice) -> bool {
+    pub(super) fn matches(&self, invoice: &Invoice) -> bool {
         let customer = invoice
             .submission
             .as_ref()
@@ -352,7 +358,7 @@ impl Ledger {
 
 /// Returns a page with what `show` makes of the records `ids`, and skips a record if that is
 /// None. Reads at most [`PAGE_MAX`] records, because no log entry is applied meanwhile.
-pub(crate) fn scan<'a, T>(
+pub(super) fn scan<'a, T>(
     ids: impl Iterator<Item = &'a InvoiceId>,
     limit: usize,
     show: impl Fn(&InvoiceId) -> Option<T>,
@@ -530,7 +536,7 @@ pub(crate) fn bill_to_charge(invoice: &Invoice) -> Option<Bill> {
 
 impl Ledger {
     /// Builds the view that clients get of a record.
-    pub(crate) fn view(&self, invoice: &Invoice) -> InvoiceView {
+    pub(super) fn view(&self, invoice: &Invoice) -> InvoiceView {
         let review = match invoice.phase {
             Phase::Review(reason) => Some(reason),
             Phase::Ready | Phase::Paid | Phase::Failed | Phase::Cancelled => None,
@@ -589,4 +595,78 @@ impl Ledger {
             }),
         }
     }
+
+    /// Returns an open session as clients see it, or None if it is unknown or has ended.
+    #[must_use]
+    pub fn session_view(&self, id: SessionId) -> Option<SessionView> {
+        self.cx.sessions.session_view(id, self.cx.scalars.now)
+    }
+
+    /// Returns the registered sources: the names that are tied to a table.
+    #[must_use]
+    pub fn sources(&self) -> &[RegisteredSource] {
+        self.cx.extension.sources.as_deref().unwrap_or_default()
+    }
+
+    /// Whether a worker has last registered this source with the query `payments`.
+    #[must_use]
+    pub fn lists_payments(&self, source: &SourceId) -> bool {
+        has_payments_query(&self.cx, source)
+    }
+}
+
+/// Returns the words of an invoice's findings.
+fn finding_details(cx: &Context, invoice: &Invoice) -> Vec<Detail> {
+    if invoice.extension.has_finding.is_none() {
+        return Vec::new();
+    }
+    let findings = findings_of(cx, &invoice.id);
+    findings.map(|finding| finding.detail.clone()).collect()
+}
+
+/// Returns the payments that an invoice's findings at a provider name.
+fn found_payments(cx: &Context, invoice: &Invoice) -> Vec<Reference> {
+    if invoice.extension.has_finding.is_none() {
+        return Vec::new();
+    }
+    findings_of(cx, &invoice.id)
+        .filter(|finding| matches!(finding.key.side, ComparedSide::Provider(_)))
+        .flat_map(|finding| finding.payments.iter().cloned())
+        .collect()
+}
+
+/// Returns the open findings about an invoice, one for each side.
+pub(crate) fn findings_of<'a>(
+    cx: &'a Context,
+    id: &'a InvoiceId,
+) -> impl Iterator<Item = &'a Finding> {
+    cx.extension
+        .findings
+        .iter()
+        .flatten()
+        .map(|open| &open.finding)
+        .filter(move |finding| finding.key.subject.invoice() == Some(id))
+}
+
+/// Returns what clients see of the invoice's collection, or None until the upgrade that begins
+/// to record its causes.
+fn collection_view(cx: &Context, invoice: &Invoice) -> Option<CollectionView> {
+    cx.has(Addition::Collection).then(|| {
+        let case = case_of(cx, invoice, &running_workers(cx), cx.wall_earliest());
+        let mut view = CollectionView::new(case);
+        view.unpaid = invoice.extension.unpaid;
+        view.retried_at = invoice.extension.retried_at;
+        view.tried_methods = invoice.awaits_new_method(cx.wall_latest()).cloned();
+        view.findings = finding_details(cx, invoice);
+        view.found_payments = found_payments(cx, invoice);
+        view.own_charge = own_charge_view(cx, invoice);
+        view.deferral = invoice
+            .extension
+            .deferral
+            .as_deref()
+            .filter(|deferral| deferral.until > cx.wall_earliest() && !invoice.is_settled())
+            .cloned();
+        view.failed_refunds = invoice.extension.failed_refunds.clone().unwrap_or_default();
+        view
+    })
 }

@@ -3,10 +3,10 @@
 
 use std::cmp::Reverse;
 
-use super::listing::{Listing, Sums};
 use crate::currency::Currency;
 use crate::ids::CustomerId;
 use crate::ledger::Ledger;
+use crate::ledger::tables::listing::{Listing, Sums};
 use crate::reply::InvoiceView;
 
 impl Ledger {

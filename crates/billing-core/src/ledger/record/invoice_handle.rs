@@ -1,6 +1,4 @@
-//! Lends one invoice to a rule, as an [`InvoiceHandle`]. The invoice is looked up once, and its
-//! indexes are updated when the rule returns, so a rule can neither miss the record nor forget an
-//! index. Only the search keys and sums that no rule reads wait for the end of the log entry.
+//! A rule's access to its invoice, which notes whether the rule has changed it.
 //!
 //! A *record* is an [`Invoice`] in memory. It may also stand for an id that is only leased, and was
 //! never submitted as an invoice.
@@ -8,21 +6,13 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use billing_leases::HostFields;
+use billing_leases::{HostFields, Slot};
 
 use super::state::{Invoice, Phase};
 use crate::ids::InvoiceId;
-use crate::ledger::Ledger;
-use crate::ledger::legacy::Addition;
-
-use super::context::Context;
-use crate::ledger::query::listing::{CustomerKeys, Listing};
+use crate::ledger::tables::listing::{CustomerKeys, Listing};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-
-/// After this many changed records, the ledger updates their listings before the log entry ends, to
-/// free their cached accounts.
-const CHANGING_MAX: usize = 1_024;
 
 /// A rule's access to one invoice. The record is out of the ledger's table while the rule runs, so
 /// the rule must not look it up by its id. It is public only because `Host` names it.
@@ -37,9 +27,9 @@ pub struct InvoiceHandle {
 /// What the indexes have of an invoice that a rule changes. The handle keeps it, because a rule may
 /// replace the whole record by a copy.
 #[derive(Default)]
-struct KeysBefore {
-    customer: CustomerKeys,
-    listing: Arc<Listing>,
+pub(crate) struct KeysBefore {
+    pub customer: CustomerKeys,
+    pub listing: Arc<Listing>,
 }
 
 impl Deref for InvoiceHandle {
@@ -51,6 +41,28 @@ impl Deref for InvoiceHandle {
 }
 
 impl InvoiceHandle {
+    pub(crate) fn new(invoice: Arc<Invoice>) -> Self {
+        Self {
+            invoice,
+            changed: None,
+            is_blank: false,
+        }
+    }
+
+    /// Builds an empty record for an id that has none.
+    pub(crate) fn blank(id: &InvoiceId) -> Self {
+        Self {
+            invoice: Arc::new(Invoice::new(id.clone())),
+            changed: Some(KeysBefore::default()),
+            is_blank: true,
+        }
+    }
+
+    /// Returns the record, with its earlier keys if the rule has changed it.
+    pub(crate) fn into_parts(self) -> (Arc<Invoice>, Option<KeysBefore>) {
+        (self.invoice, self.changed)
+    }
+
     /// Returns the record for a change, and marks it as changed. The call itself affects the
     /// replicated state: an archived invoice gets a new record number after it, even if no field
     /// changed.
@@ -111,163 +123,17 @@ pub(crate) fn not_found(id: &InvoiceId) -> Rejection {
     Rejection::NotFound { invoice }
 }
 
-impl Ledger {
-    /// Runs `rule` on an invoice, or on an id that is only leased. Refuses an unknown id with
-    /// `NotFound`.
-    pub(crate) fn on_record<C>(
-        &mut self,
-        id: &InvoiceId,
-        command: &C,
-        rule: impl FnOnce(&mut Context, &mut InvoiceHandle, &C) -> Result<Reply, Rejection>,
-    ) -> Result<Reply, Rejection> {
-        self.with_invoice(id, |cx, invoice| rule(cx, invoice, command))
-            .unwrap_or_else(|| Err(not_found(id)))
-    }
-
-    /// Runs `rule` on an invoice. Refuses what [`InvoiceHandle::check_is_invoice`] refuses.
-    pub(crate) fn on_invoice<C>(
-        &mut self,
-        id: &InvoiceId,
-        command: &C,
-        rule: impl FnOnce(&mut Context, &mut InvoiceHandle, &C) -> Result<Reply, Rejection>,
-    ) -> Result<Reply, Rejection> {
-        self.on_record(id, command, |cx, invoice, command| {
-            invoice.check_is_invoice()?;
-            rule(cx, invoice, command)
-        })
-    }
-
-    /// Runs `rule` on an invoice, or on an empty record for an unknown id. The ledger keeps that
-    /// record only if the rule changes it.
-    pub(crate) fn on_invoice_or_new<C>(
-        &mut self,
-        id: &InvoiceId,
-        command: &C,
-        rule: impl FnOnce(&mut Context, &mut InvoiceHandle, &C) -> Result<Reply, Rejection>,
-    ) -> Result<Reply, Rejection> {
-        self.with_invoice_or_new(id, |cx, invoice| rule(cx, invoice, command))
-    }
-
-    /// Runs `rule` on a record and returns its result, or None if the id has no record in memory.
-    #[must_use]
-    pub(crate) fn with_invoice<T>(
-        &mut self,
-        id: &InvoiceId,
-        rule: impl FnOnce(&mut Context, &mut InvoiceHandle) -> T,
-    ) -> Option<T> {
-        let mut invoice = self.take(id)?;
-        let result = rule(&mut self.cx, &mut invoice);
-        self.give_back(invoice);
-        Some(result)
-    }
-
-    /// Runs `rule` on a record that must exist, because its id comes from a session, a queue or an
-    /// index.
-    ///
-    /// # Panics
-    /// If the record is missing. That is a bug in this crate, and the node must stop.
-    pub(crate) fn with_existing_invoice<T>(
-        &mut self,
-        id: &InvoiceId,
-        rule: impl FnOnce(&mut Context, &mut InvoiceHandle) -> T,
-    ) -> T {
-        self.with_invoice(id, rule)
-            .unwrap_or_else(|| panic!("the ledger lists {id}, and has no record of it"))
-    }
-
-    /// Like [`Ledger::on_invoice_or_new`], for a rule with any result.
-    pub(crate) fn with_invoice_or_new<T>(
-        &mut self,
-        id: &InvoiceId,
-        rule: impl FnOnce(&mut Context, &mut InvoiceHandle) -> T,
-    ) -> T {
-        let mut invoice = self.take_or_blank(id);
-        let result = rule(&mut self.cx, &mut invoice);
-        self.give_back(invoice);
-        result
-    }
-
-    /// Takes a record out of the table. The caller must give it back.
-    fn take(&mut self, id: &InvoiceId) -> Option<InvoiceHandle> {
-        let invoice = self.invoices.remove(id)?;
-        self.keep_invoice_before(&invoice);
-        Some(InvoiceHandle {
-            invoice,
-            changed: None,
-            is_blank: false,
-        })
-    }
-
-    /// Like [`Ledger::take`], with an empty record for an unknown id.
-    pub(crate) fn take_or_blank(&mut self, id: &InvoiceId) -> InvoiceHandle {
-        self.take(id).unwrap_or_else(|| InvoiceHandle {
-            invoice: Arc::new(Invoice::new(id.clone())),
-            changed: Some(KeysBefore::default()),
-            is_blank: true,
-        })
-    }
-
-    /// Puts the record back into the table, updates its indexes, and marks it for the state hash if
-    /// it has changed.
-    pub(crate) fn give_back(&mut self, mut taken: InvoiceHandle) {
-        if taken.is_blank {
-            return;
-        }
-        self.note_if_newly_own(&taken);
-        // Time alone can change the index entries.
-        let wanted = taken.index_entries(self.cx.scalars.now);
-        if taken.changed.is_some() || wanted != taken.indexed {
-            let invoice = Arc::make_mut(&mut taken.invoice);
-            invoice.shrink_to_fit();
-            let listed = std::mem::replace(&mut invoice.indexed, wanted);
-            self.index.update(&invoice.id, listed, wanted);
-            if let Some(before) = &taken.changed {
-                let now = CustomerKeys::of(invoice);
-                self.index
-                    .listings
-                    .update_customer(&invoice.id, &before.customer, &now);
-                invoice.listing = Some(Arc::clone(&before.listing));
-                invoice.is_changing = true;
-            }
-            if self.cx.has(Addition::Collection) && !invoice.is_lease_only() {
-                self.work.changed_debts.push(invoice.id.clone());
-            }
-            if taken.changed.is_some() && !invoice.stale {
-                invoice.stale = true;
-                self.stale.push(invoice.id.clone());
-            }
-            if cfg!(debug_assertions) && invoice.touched != self.cx.scalars.applies {
-                invoice.touched = self.cx.scalars.applies;
-                self.work.invoices.push(invoice.id.clone());
-            }
-        }
-        if taken.is_changing && self.work.changing.last() != Some(&taken.id) {
-            self.work.changing.push(taken.id.clone());
-        }
-        let twin = self.invoices.insert(taken.invoice);
-        assert!(twin.is_none(), "a rule has created its own invoice again");
-        if self.work.changing.len() >= CHANGING_MAX {
-            self.list_changed();
-        }
-    }
-
-    /// Updates the search keys and sums of the changed records. Skips a record that a rule has at
-    /// the moment, because `give_back` notes it again.
-    pub(crate) fn list_changed(&mut self) {
-        let ledger = self.cx.scalars.ledger_id.as_ref();
-        for id in self.work.changing.drain(..) {
-            let Some(shared) = self.invoices.get_mut(&id).filter(|known| known.is_changing) else {
-                continue;
-            };
-            let invoice = Arc::make_mut(shared);
-            let old = invoice.indexed_listing();
-            let new = Listing::of(invoice);
-            if *old != new {
-                self.index.listings.update_rest(ledger, &id, &old, &new);
-                invoice.listing = Some(Arc::new(new));
-            }
-            invoice.is_changing = false;
-            invoice.account_cache.clear();
-        }
+impl AsRef<Slot> for InvoiceHandle {
+    fn as_ref(&self) -> &Slot {
+        &self.slot
     }
 }
+
+impl AsMut<Slot> for InvoiceHandle {
+    fn as_mut(&mut self) -> &mut Slot {
+        &mut self.change().slot
+    }
+}
+
+/// The reply to a submission or charge request that changes nothing.
+pub(crate) const UNCHANGED: Reply = Reply::Submitted { unchanged: true };

@@ -1,21 +1,23 @@
-//! Holds the ledger's records, and indexes, hashes, stores and checks them. Decides no command.
+//! Defines what every rule gets: one invoice, and the context. Decides no command.
 //!
 //! - `state.rs` defines the record of an invoice. Its lease and attempts are a `Slot`.
-//! - `invoice_table.rs` holds the invoices, the paid ones in the form of `packed.rs`.
-//! - `invoice_handle.rs` is how a rule changes an invoice. `index.rs` has the indexes.
-//! - `hashes.rs` computes the state hash, by which replicas are compared.
-//! - `snapshot.rs` writes and reads snapshots. `archive.rs` moves old invoices out of memory.
-//! - `audit_log.rs` keeps the audit records.
-//! - `invariants.rs` checks that the state is consistent.
+//! - `invoice_handle.rs` is how a rule changes it, and `context.rs` is all else that a rule has.
+//! - `debt.rs`, `attempts.rs`, `account.rs`, `payments.rs`, `order.rs`, `row.rs`, `shares.rs` and
+//!   `lane.rs` have the methods that several folders share. No other folder adds one.
+//! - `audit_log.rs` keeps the audit records, and `account_cache.rs` an account during a change.
+//! - `older/` reads the records of earlier releases.
 
-pub(super) mod archive;
+mod account;
+mod account_cache;
+mod attempts;
 pub(super) mod audit_log;
 pub(super) mod context;
-mod hashes;
-pub(super) mod index;
-mod invariants;
+pub(super) mod debt;
 pub(super) mod invoice_handle;
-pub(super) mod invoice_table;
-pub(super) mod packed;
-pub(super) mod snapshot;
+mod lane;
+pub(super) mod older;
+mod order;
+pub(super) mod payments;
+pub(super) mod row;
+pub(super) mod shares;
 pub(super) mod state;

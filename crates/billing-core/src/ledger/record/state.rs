@@ -8,6 +8,7 @@ use std::sync::Arc;
 use billing_leases::{Attempt, Slot};
 use serde::{Deserialize, Serialize};
 
+use super::account_cache::AccountCache;
 use crate::command::{Charged, Terms};
 use crate::currency::Currency;
 use crate::digest::{Tag, digest};
@@ -16,8 +17,7 @@ use crate::ids::{
     AccountId, AmountMinor, AttemptNumber, ClusterTime, CustomerId, Detail, FencingToken,
     IdempotencyKey, InvoiceId, ObjectId, Priority, ProviderId, Reference, WallTime,
 };
-use crate::ledger::money::account_cache::AccountCache;
-use crate::ledger::query::listing::Listing;
+use crate::ledger::tables::listing::Listing;
 use crate::rejection::Rejection;
 use crate::reply::{InvoiceStatus, ReviewReason};
 
@@ -87,7 +87,7 @@ pub(crate) struct Extensions {
 
 /// Is written like [`Extensions`], and copies nothing.
 #[derive(Serialize)]
-pub(super) struct ExtensionsRef<'a> {
+pub(crate) struct ExtensionsRef<'a> {
     invoice: &'a InvoiceExtension,
     attempts: Vec<(AttemptNumber, &'a AttemptExtension)>,
 }
@@ -213,7 +213,7 @@ pub(crate) struct Lane {
 
 impl Invoice {
     /// Creates the record of an id that has no debt, lease or attempt yet.
-    pub(super) fn new(id: InvoiceId) -> Self {
+    pub(crate) fn new(id: InvoiceId) -> Self {
         Self {
             id,
             submission: None,
@@ -239,7 +239,7 @@ impl Invoice {
     }
 
     /// Returns the listing that `Index::listings` has for this record.
-    pub(super) fn indexed_listing(&self) -> Arc<Listing> {
+    pub(crate) fn indexed_listing(&self) -> Arc<Listing> {
         match &self.listing {
             Some(listing) => Arc::clone(listing),
             None => Arc::new(Listing::of(self)),
@@ -248,7 +248,7 @@ impl Invoice {
 
     /// Frees the spare capacity of the record's lists. A vector's first push makes room for four
     /// items, and most invoices have one attempt and one payment.
-    pub(super) fn shrink_to_fit(&mut self) {
+    pub(crate) fn shrink_to_fit(&mut self) {
         self.slot.shrink_to_fit();
         self.charges.shrink_to_fit();
         if let Some(journal) = &mut self.extension.journal {
@@ -258,7 +258,7 @@ impl Invoice {
 
     /// Returns the record's digest for the state hash. It is the same in every release that can
     /// read the record.
-    pub(super) fn digest_of(&self, scratch: &mut Vec<u8>) -> u128 {
+    pub(crate) fn digest_of(&self, scratch: &mut Vec<u8>) -> u128 {
         match (&self.notes, self.extensions()) {
             (None, None) => digest(Tag::Invoice, self, scratch),
             (Some(notes), None) => digest(Tag::Invoice, &(self, notes), scratch),
@@ -267,7 +267,7 @@ impl Invoice {
     }
 
     /// Returns the first release that can read the extensions, or None if no field is set.
-    pub(super) fn extensions_release(&self) -> Option<u32> {
+    pub(crate) fn extensions_release(&self) -> Option<u32> {
         self.slot
             .attempts()
             .iter()
@@ -277,7 +277,7 @@ impl Invoice {
 
     /// Returns the extensions of the invoice and its attempts for storage, or None if no field is
     /// set.
-    pub(super) fn extensions(&self) -> Option<ExtensionsRef<'_>> {
+    pub(crate) fn extensions(&self) -> Option<ExtensionsRef<'_>> {
         self.extensions_release()?;
         let attempts = self
             .slot
@@ -294,7 +294,7 @@ impl Invoice {
     /// Restores what [`Invoice::extensions`] returned. Returns false if `stored` does not fit this
     /// invoice.
     #[must_use]
-    pub(super) fn extend(&mut self, stored: Extensions) -> bool {
+    pub(crate) fn extend(&mut self, stored: Extensions) -> bool {
         self.extension = stored.invoice;
         let mut numbers = Vec::new();
         for (number, stored) in stored.attempts {
@@ -415,7 +415,7 @@ impl Invoice {
     }
 
     /// Whether the record has something that a later debt with its id must know.
-    pub(super) fn has_memory(&self) -> bool {
+    pub(crate) fn has_memory(&self) -> bool {
         self.slot.number_last() > 0 || self.extension.early_news.is_some()
     }
 

@@ -8,27 +8,26 @@
 //!
 //! In this file, `holder` is the invoice on which a payment is recorded, and not a lease holder.
 
-use billing_account::Account;
-
-use crate::command::RecordMoney;
-use crate::debt::{SharedPayment, Sharing};
+use crate::command::{RecordCustomerPayment, RecordMoney};
+use crate::debt::SharedPayment;
+use crate::entry::EntryKind;
 use crate::ids::{InvoiceId, Reference};
+use crate::journal::FactKind;
 use crate::ledger::Ledger;
-use crate::ledger::legacy::branches::waits_for_any_excess;
 use crate::ledger::money::awaited::record_early;
-use crate::ledger::money::entries::record_entry;
-use crate::ledger::money::status::{MoneyChangeCause, change_money};
-use crate::ledger::query::listing::SearchKey;
-use crate::ledger::record::context::Context;
+use crate::ledger::money::change::change_money;
+use crate::ledger::money::entries::{check_entry, record_entry};
+use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::shares::RecordedPayment;
 use crate::ledger::record::state::Invoice;
+use crate::ledger::tables::listing::SearchKey;
+use crate::ledger::worker::payers::{note_customer, record_void_payment};
 use crate::limits::{ENTRIES_MAX, LISTED_ASKED_MAX, LISTED_INVOICES_MAX};
 use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
 use crate::rule;
-
-/// The invoice on which a payment is recorded, and the payment's id.
-pub(crate) type RecordedPayment = (InvoiceId, Reference);
 
 impl Ledger {
     /// Records an entry that may arrive before its debt, or name several invoices. If a payment
@@ -89,45 +88,7 @@ impl Ledger {
             invoice.change().offer_mut(id).listed = Some(asked);
         });
     }
-}
 
-/// Notes a transfer or another program's payment for `follow_shared_payments`, because it may
-/// overpay its invoice.
-pub(crate) fn note_money_in(cx: &mut Context, invoice: &Invoice, payment: &Reference) {
-    let payment = (invoice.id.clone(), payment.clone());
-    cx.effects.money_in.push(payment);
-}
-
-/// Notes for `follow_shared_payments` that the money of an invoice with shared payments or a
-/// void row has changed. Ends its wait for the shares of other invoices once nothing is unpaid:
-/// a transfer of 50 may have paid this invoice of 50 meanwhile.
-pub(crate) fn follow_shared_change(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    account: &Account,
-) {
-    if invoice.extension.copy.is_some() {
-        cx.effects.sharing.insert(invoice.id.clone());
-    }
-    let Some(sharing) = &invoice.extension.sharing else {
-        return;
-    };
-    let holders = sharing
-        .received
-        .iter()
-        .chain(&sharing.questions)
-        .map(|payment| &payment.0)
-        .chain([&invoice.id]);
-    cx.effects.sharing.extend(holders.cloned());
-    if invoice.share_question().is_some() && account.sums.lacking() == 0 {
-        let id = invoice.id.clone();
-        invoice
-            .change()
-            .change_sharing(|sharing| sharing.questions.retain(|(holder, _)| *holder == id));
-    }
-}
-
-impl Ledger {
     /// Carries the effects of the last command to other invoices. Puts into REVIEW the related
     /// invoices that an overpayment may be meant for, passes disputes on to shares, and ends the
     /// reviews for payments with nothing left to split, and for void rows that are decided.
@@ -258,7 +219,7 @@ impl Ledger {
 
     /// Returns the invoices that this invoice's payments list, and the customer's other invoices.
     /// Every node has the same ones in memory, and finds them in the same order.
-    pub(crate) fn related_invoices<'a>(
+    pub(super) fn related_invoices<'a>(
         &'a self,
         invoice: &'a Invoice,
     ) -> impl Iterator<Item = &'a Invoice> {
@@ -287,7 +248,7 @@ impl Ledger {
             .filter(move |invoice| invoice.awaits_split(&payment))
     }
 
-    pub(crate) fn offer(&self, holder: &InvoiceId, id: &Reference) -> Option<&SharedPayment> {
+    pub(super) fn offer(&self, holder: &InvoiceId, id: &Reference) -> Option<&SharedPayment> {
         self.invoice(holder)?.offers().find(|offer| offer.id == *id)
     }
 
@@ -356,12 +317,6 @@ impl Ledger {
 }
 
 impl Invoice {
-    /// Returns the first payment that an operator must split before this invoice is charged: the
-    /// invoice on which it is recorded, and its id.
-    pub(crate) fn share_question(&self) -> Option<&RecordedPayment> {
-        self.extension.sharing.as_ref()?.questions.first()
-    }
-
     /// Returns this invoice's payments that are, or may be, shared with other invoices.
     pub(crate) fn offers(&self) -> impl Iterator<Item = &SharedPayment> {
         self.extension
@@ -378,7 +333,7 @@ impl Invoice {
 
     /// Whether the debt has had any correction, or another sum is owed than was stated, as after a
     /// late fee. The ledger does not keep each former amount.
-    pub(crate) fn has_changed_debt(&self) -> bool {
+    fn has_changed_debt(&self) -> bool {
         let stated = self.submission.as_ref().map(|bill| bill.amount.get());
         self.stated().is_some_and(|stated| stated.revision > 1)
             || stated.is_some_and(|amount| amount != self.balance().owed)
@@ -403,11 +358,11 @@ impl Invoice {
         line.is_some_and(|line| line.left() > 0 || line.is_payer_asked)
     }
 
-    pub(crate) fn stop_awaiting(&mut self, payment: &RecordedPayment) {
+    pub(super) fn stop_awaiting(&mut self, payment: &RecordedPayment) {
         self.change_sharing(|sharing| sharing.questions.retain(|question| question != payment));
     }
 
-    pub(crate) fn offer_mut(&mut self, id: &Reference) -> &mut SharedPayment {
+    pub(super) fn offer_mut(&mut self, id: &Reference) -> &mut SharedPayment {
         let offered = &mut self.extension.sharing.get_or_insert_default().offered;
         let at = offered
             .iter()
@@ -422,14 +377,65 @@ impl Invoice {
         }
         &mut offered[at]
     }
+}
 
-    /// Changes the invoice's [`Sharing`], and removes it if it is then empty. An empty one would
-    /// keep the invoice out of the archive.
-    pub(super) fn change_sharing(&mut self, change: impl FnOnce(&mut Sharing)) {
-        let sharing = self.extension.sharing.get_or_insert_default();
-        change(sharing);
-        self.extension
-            .sharing
-            .take_if(|sharing| **sharing == Sharing::default());
+/// Whether an overpayment of any size may be meant for this invoice, because the customer may have
+/// paid its former amount. Release 6 stops it only for one that covers all that is due.
+fn waits_for_any_excess(cx: &Context, invoice: &Invoice) -> bool {
+    cx.has(Addition::ChangedDebtsWait) && invoice.has_changed_debt()
+}
+
+impl Ledger {
+    /// Records a payment with its customer. For an id without a debt it waits, and the statement of
+    /// the debt decides. Also compares a payment that an earlier report has left without a
+    /// customer.
+    pub(crate) fn record_customer_payment(
+        &mut self,
+        report: &RecordCustomerPayment,
+    ) -> Result<Reply, Rejection> {
+        let mut money = report.money.clone();
+        money.awaited.get_or_insert_default();
+        let record = &money.record;
+        let others = &money.other_invoices;
+        if record.kind != EntryKind::Payment || record.key.is_some() || record.amount.is_none() {
+            let bound = "set only for a payment with an amount and without an idempotency key";
+            return Err(invalid("paid_by", bound));
+        }
+        if others.len() > LISTED_INVOICES_MAX {
+            return Err(invalid("other_invoice_ids", "at most 16 ids"));
+        }
+        check_entry(&self.cx, self.invoice(&record.invoice), record)?;
+        // The invoice that has the payment has compared its customer.
+        if others.iter().any(|id| self.offer(id, &record.id).is_some()) {
+            return self.record_money(&money);
+        }
+        let id = &record.invoice;
+        let invoice = self.invoice(id);
+        if invoice.is_some_and(|invoice| invoice.is_new_of_other_customer(report)) {
+            self.on_invoice(id, report, record_void_payment)?;
+        }
+        // For a void payment this is a repeat, which adds its dispute and the listed invoices.
+        self.record_money(&money)?;
+        self.on_invoice(id, report, note_customer)
+    }
+}
+
+impl Invoice {
+    /// Returns the invoices that have ever had a share of this payment, the earliest first.
+    pub(super) fn recipients_of(&self, id: &Reference) -> Vec<InvoiceId> {
+        let mut recipients = Vec::new();
+        for fact in self.journal().iter() {
+            if let FactKind::Split {
+                payment,
+                to,
+                amount: 1..,
+            } = &fact.kind
+                && payment == id
+                && !recipients.contains(to)
+            {
+                recipients.push(to.clone());
+            }
+        }
+        recipients
     }
 }

@@ -1,7 +1,11 @@
-//! Allocates one payment to several invoices. See docs/internals/debts.md.
+//! Has the rules that change several invoices. See docs/internals/debts.md.
 //!
 //! - `candidates.rs` finds the invoices that a payment may be meant for.
-//! - `splits.rs` moves a share, as an operator has decided.
+//! - `splits.rs` moves a part of a payment to another invoice.
+//! - `undo.rs` carries an undo, a correction or a strike to the invoices that share a payment.
+//! - `void_rows.rs` moves the money of a void row to its copy.
 
-pub(super) mod candidates;
-pub(super) mod splits;
+mod candidates;
+mod splits;
+mod undo;
+mod void_rows;

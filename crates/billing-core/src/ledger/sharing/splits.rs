@@ -6,7 +6,7 @@
 
 use billing_account::{Account, Line};
 
-use super::candidates::{RecordedPayment, end_split_review};
+use super::candidates::end_split_review;
 use crate::audit::AuditEvent;
 use crate::command::{RecordEntry, SplitPayment};
 use crate::debt::Awaited;
@@ -14,11 +14,14 @@ use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, FencingToken, InvoiceId, Reference};
 use crate::journal::{FactKind, Origin, Posting};
 use crate::ledger::Ledger;
-use crate::ledger::money::entries::{audit_entry, posting_of, record_money_in};
-use crate::ledger::money::status::{MoneyChangeCause, append_fact, append_from, change_money};
+use crate::ledger::money::change::change_money;
+use crate::ledger::money::entries::record_money_in;
+use crate::ledger::money::journal::{append_fact, append_from, audit_entry, posting_of};
+use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::money::undo::audit_correction;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::shares::RecordedPayment;
 use crate::ledger::record::state::Invoice;
 use crate::limits::FACTS_MAX;
 use crate::rejection::{Rejection, invalid};
@@ -142,7 +145,7 @@ impl Ledger {
     }
 
     /// Appends a split that was checked, and gives the other invoice its share.
-    pub(crate) fn append_split(
+    pub(super) fn append_split(
         &mut self,
         payment: &RecordedPayment,
         to: &InvoiceId,
@@ -186,7 +189,7 @@ impl Ledger {
     }
 
     /// Records the first share that an invoice gets of this payment.
-    pub(crate) fn record_share(&mut self, payment: &RecordedPayment, to: &InvoiceId, amount: u64) {
+    pub(super) fn record_share(&mut self, payment: &RecordedPayment, to: &InvoiceId, amount: u64) {
         let (holder, id) = payment;
         let Some(from) = self.invoice(holder) else {
             return;
@@ -224,7 +227,7 @@ impl Ledger {
     ///
     /// For example, the bank takes 100 of 130 back, of which 50 went to another invoice. The first
     /// invoice loses its 80, and the other one 20.
-    pub(crate) fn update_shares(
+    pub(super) fn update_shares(
         &mut self,
         (holder, id): &RecordedPayment,
         cause: MoneyChangeCause,
@@ -387,7 +390,7 @@ fn audit_share_fact(cx: &mut Context, invoice: &Invoice, fact: &FactKind) {
 impl Ledger {
     /// After an undo or a correction, asks again about the invoices that this payment may be meant
     /// for, unless an operator's answer stands.
-    pub(crate) fn review_split_again(&mut self, payment: &RecordedPayment) {
+    pub(super) fn review_split_again(&mut self, payment: &RecordedPayment) {
         let (holder, id) = payment;
         let Some(account) = self.invoice(holder).map(Invoice::account) else {
             return;
@@ -452,30 +455,10 @@ impl WantedShare<'_> {
 
 /// Refuses to lower a share below the money that has left it. A refund of the share would stop
 /// counting, and the payment's own invoice would advise it again.
-pub(crate) fn check_keeps_outflows(share: &Line, amount: u64) -> Result<(), Rejection> {
+pub(super) fn check_keeps_outflows(share: &Line, amount: u64) -> Result<(), Rejection> {
     if amount < (share.refunded + share.moved).min(share.amount) {
         let bound = "at least what was refunded or split off: undo that first";
         return Err(invalid("amount_minor", bound));
     }
     Ok(())
-}
-
-impl Invoice {
-    /// Returns the invoices that have ever had a share of this payment, the earliest first.
-    pub(super) fn recipients_of(&self, id: &Reference) -> Vec<InvoiceId> {
-        let mut recipients = Vec::new();
-        for fact in self.journal().iter() {
-            if let FactKind::Split {
-                payment,
-                to,
-                amount: 1..,
-            } = &fact.kind
-                && payment == id
-                && !recipients.contains(to)
-            {
-                recipients.push(to.clone());
-            }
-        }
-        recipients
-    }
 }

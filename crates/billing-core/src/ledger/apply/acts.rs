@@ -1,0 +1,159 @@
+//! Passes each action of an operator to its rule, unless the invoice has changed since the operator has
+//! seen it.
+
+use billing_account::Account;
+
+use crate::command::{Act, Action, CorrectEntry, RecordMoney};
+use crate::journal::{EntryDate, Origin};
+use crate::ledger::Ledger;
+use crate::ledger::collection::deferrals::defer;
+use crate::ledger::money::cancellation::cancel_debt;
+use crate::ledger::money::decisions::{accept_new_rules, explain_refund};
+use crate::ledger::money::undo::{correct_entry, undo_action};
+use crate::ledger::operator::decisions::{check_failed_refunds, check_late_return};
+use crate::ledger::operator::resolve::{resolve_charge, resolve_on};
+use crate::ledger::own_charge::invoice::waivers::{give_up, reopen};
+use crate::ledger::own_charge::payment::answers::answer_entry;
+use crate::ledger::own_charge::permission::look_up::check_look_up;
+use crate::ledger::record::context::ActContext;
+use crate::ledger::record::state::Invoice;
+use crate::ledger::worker::lost_changes::confirm_due;
+use crate::ledger::worker::repeats::accept_repeats;
+use crate::ledger::worker::rows::readings::state_total;
+use crate::ledger::worker::rows::rises::accept_rise;
+use crate::rejection::{Rejection, invalid};
+use crate::reply::Reply;
+
+impl Ledger {
+    /// Runs an operator's action, unless the invoice has changed since the operator has seen it.
+    pub(super) fn act(&mut self, act: &Act) -> Result<Reply, Rejection> {
+        let id = act.action.invoice();
+        let version = self.invoice(id).map_or(0, Invoice::version);
+        if act.version.is_some_and(|seen| seen != version) {
+            let bound = format!("{version}: the invoice has changed since it was read");
+            return Err(invalid("version", bound));
+        }
+        self.cx.origin = Origin::Operator;
+        self.cx.act = ActContext {
+            confirmed: act.confirmed,
+            has_version: act.version.is_some(),
+            ..ActContext::default()
+        };
+        match &act.action {
+            Action::Record {
+                money,
+                day,
+                even_if_paid,
+            } => {
+                self.cx.act.day = *day;
+                self.cx.act.even_if_paid = *even_if_paid;
+                self.record_typed(money)
+            }
+            Action::Strike(strike) => self.strike(strike),
+            Action::Cancel(debt) => self.on_invoice_or_new(id, debt, cancel_debt),
+            Action::Resolve(resolve) => self.on_invoice_or_new(id, resolve, resolve_charge),
+            Action::ResolveOn { resolve, date } => {
+                self.with_invoice_or_new(id, |cx, invoice| resolve_on(cx, invoice, resolve, *date))
+            }
+            Action::AnswerEntry { entry, answer, .. } => {
+                self.on_invoice(id, &(), |cx, invoice, ()| {
+                    answer_entry(cx, invoice, entry, answer)
+                })
+            }
+            Action::Split {
+                split,
+                even_if_unknown,
+            } => self.split_payment(split, *even_if_unknown),
+            Action::Correct(correct) => {
+                self.mend(id, |cx, invoice| correct_entry(cx, invoice, correct))
+            }
+            Action::Undo(undo) => {
+                let invoice = self.known_invoice(id)?;
+                let undoable = self.undoable(invoice, &invoice.account());
+                self.mend(id, |cx, invoice| undo_action(cx, invoice, undo, &undoable))
+            }
+            Action::ExplainRefund {
+                refund, was_gift, ..
+            } => self.on_invoice(id, refund, |cx, invoice, refund| {
+                explain_refund(cx, invoice, refund, *was_gift)
+            }),
+            Action::AcceptRise { open, .. } => self.on_invoice(id, open, |cx, invoice, open| {
+                accept_rise(cx, invoice, *open)
+            }),
+            Action::ConfirmDue { amount, .. } => {
+                let invoice = self.known_invoice(id)?;
+                let step = self.next_step(invoice, &invoice.account());
+                self.on_invoice(id, amount, |cx, invoice, amount| {
+                    confirm_due(cx, invoice, *amount, step)
+                })
+            }
+            Action::StateTotal { total, other, .. } => {
+                self.on_invoice(id, &(), |cx, invoice, ()| {
+                    state_total(cx, invoice, *total, *other)
+                })
+            }
+            Action::Defer { deferral, .. } => self.on_invoice(id, &(), |cx, invoice, ()| {
+                defer(cx, invoice, deferral.as_ref())
+            }),
+            Action::CheckFailedRefunds { .. } => {
+                self.on_invoice(id, &(), |cx, invoice, ()| check_failed_refunds(cx, invoice))
+            }
+            Action::CheckLookUp { .. } => {
+                self.on_invoice(id, &(), |cx, invoice, ()| check_look_up(cx, invoice))
+            }
+            Action::CheckLateReturn { .. } => {
+                self.on_invoice(id, &(), |cx, invoice, ()| check_late_return(cx, invoice))
+            }
+            Action::GiveUp { amount, .. } => self.on_invoice(id, amount, |cx, invoice, amount| {
+                give_up(cx, invoice, *amount)
+            }),
+            Action::Reopen { amount, reason, .. } => {
+                self.on_invoice(id, amount, |cx, invoice, amount| {
+                    reopen(cx, invoice, *amount, reason.clone())
+                })
+            }
+            Action::DecideVoidRow { answer, .. } => self.decide_void_row(id, answer),
+            Action::AcceptNewRules { .. } => {
+                self.on_invoice(id, &(), |cx, invoice, ()| accept_new_rules(cx, invoice))
+            }
+            Action::AcceptRepeats { .. } => {
+                self.on_invoice(id, &(), |cx, invoice, ()| accept_repeats(cx, invoice))
+            }
+        }
+    }
+
+    /// Records a typed entry. If an entry of the same kind with this id was struck or undone, the
+    /// new one corrects it.
+    fn record_typed(&mut self, money: &RecordMoney) -> Result<Reply, Rejection> {
+        let record = &money.record;
+        let account = self.invoice(&record.invoice).map(Invoice::account);
+        let has_void_one = |account: &Account| {
+            account.book.line(&record.id).is_some_and(|line| {
+                line.void.is_some() && *line.kind() == record.kind && line.is_typed(account)
+            })
+        };
+        let Some(account) = account.filter(|account| has_void_one(account)) else {
+            return self.record_money(money);
+        };
+        if record.amount.is_none() {
+            let bound = "set: an entry with this id was struck or undone";
+            return Err(invalid("amount_minor", bound));
+        }
+        if record.currency.is_some() && record.currency != account.book.currency {
+            return Err(invalid("currency", "that of the invoice"));
+        }
+        let correct = CorrectEntry {
+            invoice: record.invoice.clone(),
+            entry: record.id.clone(),
+            amount: record.amount,
+            date: record.at.map(|at| EntryDate {
+                at,
+                day: self.cx.act.day,
+            }),
+            reason: None,
+        };
+        self.mend(&record.invoice, |cx, invoice| {
+            correct_entry(cx, invoice, &correct)
+        })
+    }
+}

@@ -1,0 +1,312 @@
+//! Passes each command to its rule, with the invoice that it names. Decides nothing itself.
+
+use super::cluster::{
+    allow_charges, bootstrap_ledger, bootstrap_named, bootstrap_within, pause_charges,
+    pause_provider,
+};
+use crate::command::{Command, OwnCaller, StateDebt};
+use crate::debt::Owner;
+use crate::journal::Origin;
+use crate::ledger::Ledger;
+use crate::ledger::collection::causes::{Note, store_note};
+use crate::ledger::collection::workers::note_worker;
+use crate::ledger::money::cancellation::{cancel_debt, cancel_invoice, withdraw_invoice};
+use crate::ledger::money::debts::{state_debt, state_open_amount, submit_invoice};
+use crate::ledger::money::entries::{mark_paid, record_entry};
+use crate::ledger::money::requeue::{requeue_invoice, retry_invoice};
+use crate::ledger::money::unchecked::note_payments_checked;
+use crate::ledger::operator::decisions::force_release;
+use crate::ledger::operator::resolve::resolve_charge;
+use crate::ledger::own_charge::payment::news::{question_shared_id, report_payment};
+use crate::ledger::own_charge::permission::finish::{finish_own_charge, take_permission_back};
+use crate::ledger::own_charge::permission::look_up::{answer_look_up, resolve_by_export};
+use crate::ledger::own_charge::permission::request::Begin;
+use crate::ledger::record::context::{ActContext, Addition};
+use crate::ledger::record::state::{Invoice, Phase};
+use crate::ledger::replay::run_as_released;
+use crate::ledger::replay::upgrade::convert_own_invoices;
+use crate::ledger::worker::begin::{attach_object, begin_attempt};
+use crate::ledger::worker::corrections::{forget_object, hold_invoice, postpone_invoice};
+use crate::ledger::worker::disputes::{lower_dispute, report_dispute_stage, report_on_payment};
+use crate::ledger::worker::lost_changes::report_lost_change;
+use crate::ledger::worker::new_method::retry_with_new_method;
+use crate::ledger::worker::orders::customer_attempts::open_customer_attempt;
+use crate::ledger::worker::orders::requests::{
+    report_missing_method, request_charge, request_lower_amount, retry_with_default_method,
+};
+use crate::ledger::worker::repeats::report_repeat;
+use crate::ledger::worker::rows::readings::report_reading;
+use crate::ledger::worker::rows::remainders::{register_source, report_row};
+use crate::ledger::worker::rows::rises::report_rise;
+use crate::ledger::worker::settle::settle_charge;
+use crate::rejection::Rejection;
+use crate::release::{Formats, JOURNAL};
+use crate::reply::Reply;
+
+impl Ledger {
+    /// Runs a command, and notes what it says about the collection of its invoice. A command that
+    /// leaves no audit record is a repeat, and says nothing new.
+    fn run_and_note(&mut self, command: &Command) -> Result<Reply, Rejection> {
+        let audited_before = self.cx.audit.last_index();
+        let was_cancelled = matches!(command, Command::RequeueInvoice(requeue)
+            if self.invoice(&requeue.invoice).is_some_and(|known| known.phase == Phase::Cancelled));
+        let reply = self.run_rule(command)?;
+        match command {
+            Command::ClaimInvoices(claim) => note_worker(&mut self.cx, claim.session, None),
+            Command::ClaimWork(work) | Command::ClaimRows(work) => {
+                note_worker(&mut self.cx, work.claim.session, Some(work));
+            }
+            // A worker requeues a CANCELLED invoice whose row is open again.
+            _ if was_cancelled || self.cx.audit.last_index() == audited_before => {}
+            _ => {
+                if let Some((id, note)) = Note::of(command)
+                    && self.invoice(id).is_some_and(Invoice::is_open_debt)
+                {
+                    self.with_existing_invoice(id, |cx, invoice| store_note(cx, invoice, note));
+                }
+            }
+        }
+        Ok(reply)
+    }
+
+    /// Runs one command under the rules of the release in use. Replies `RecordNeeded` instead if
+    /// the command names an archived invoice, so that the leader repeats it with the record.
+    pub(crate) fn run(&mut self, command: &Command) -> Result<Reply, Rejection> {
+        self.check_accepts(command)?;
+        self.format = self.format.max(Formats::of(command.min_release()).ledger);
+        if self.needs_record(command) {
+            return Ok(Reply::RecordNeeded);
+        }
+        if self.cx.release < JOURNAL {
+            return run_as_released(self, command);
+        }
+        let had_one_sum = self.cx.has(Addition::OneSum);
+        let result = self.run_and_note(command);
+        if !had_one_sum && self.cx.has(Addition::OneSum) {
+            convert_own_invoices(self);
+        }
+        self.cx.origin = Origin::Program;
+        self.cx.act = ActContext::default();
+        self.cx.evidence = None;
+        self.follow_versions();
+        self.follow_shared_payments();
+        result.map(|reply| self.add_next_call(command, reply))
+    }
+
+    /// Passes a command to today's rule for it.
+    pub(crate) fn run_rule(&mut self, command: &Command) -> Result<Reply, Rejection> {
+        match command {
+            Command::Bootstrap(bootstrap) => bootstrap_ledger(&mut self.cx, bootstrap),
+            Command::BootstrapWithin(within) => bootstrap_within(&mut self.cx, within),
+            Command::BootstrapNamed(named) => bootstrap_named(&mut self.cx, named),
+            Command::Restore(restore) => self.restore(restore),
+            Command::OpenSession(open) => billing_leases::open_session(self, open),
+            Command::KeepAlive(keep) => billing_leases::keep_alive(self, keep.session),
+            Command::CloseSession(close) => Ok(billing_leases::close_session(self, close.session)),
+            Command::AcquireLease(acquire) => billing_leases::acquire(self, acquire),
+            Command::WithdrawWaiter(withdraw) => {
+                Ok(billing_leases::withdraw_waiter(self, withdraw))
+            }
+            Command::RenewLease(renew) => billing_leases::renew(self, renew),
+            Command::ReleaseLease(release) => billing_leases::release(self, release),
+            Command::ClaimInvoices(claim) => self.claim(claim, None, false),
+            Command::ClaimWork(work) => self.claim(&work.claim, Some(work), false),
+            Command::ClaimRows(work) => self.claim(&work.claim, Some(work), true),
+            Command::RecordEntry(record) => {
+                self.on_invoice_or_new(&record.invoice, &**record, record_entry)
+            }
+            Command::ReportRow(report) => {
+                self.on_invoice_or_new(&report.submit.invoice, &**report, report_row)
+            }
+            Command::ReportRise(rise) => {
+                self.on_invoice(&rise.report.submit.invoice, &**rise, report_rise)
+            }
+            Command::ReportReading(report) => self
+                .with_invoice_or_new(&report.submit.invoice, |cx, invoice| {
+                    report_reading(cx, invoice, report, &[])
+                }),
+            Command::ReportReadingWithLines(with) => self
+                .with_invoice_or_new(&with.report.submit.invoice, |cx, invoice| {
+                    report_reading(cx, invoice, &with.report, &with.lines)
+                }),
+            Command::ReportVoidRow(report) => self.report_void_row(report),
+            Command::RecordMoney(money) => self.record_money(money),
+            Command::RecordCustomerPayment(report) => self.record_customer_payment(report),
+            Command::SplitPayment(split) => self.split_payment(split, false),
+            Command::RegisterSource(register) => register_source(&mut self.cx, register, false),
+            Command::RegisterSourceWithPayments(register) => {
+                register_source(&mut self.cx, register, true)
+            }
+            Command::StateDebt(debt) => {
+                self.on_invoice_or_new(&debt.submit.invoice, &**debt, state_debt)
+            }
+            Command::StateOpenAmount(debt) => {
+                self.on_invoice_or_new(&debt.submit.invoice, &**debt, state_open_amount)
+            }
+            Command::ReportMissingMethod(submit) => {
+                self.on_invoice_or_new(&submit.invoice, &**submit, report_missing_method)
+            }
+            Command::SubmitInvoice(submit) => {
+                self.on_invoice_or_new(&submit.invoice, submit, submit_invoice)
+            }
+            Command::SubmitOrCorrect(submit) => {
+                let debt = StateDebt::new(submit.clone(), Owner::Operator);
+                self.on_invoice_or_new(&submit.invoice, &debt, state_debt)
+            }
+            Command::CancelDebt(debt) => {
+                self.on_invoice_or_new(&debt.cancel.invoice, debt, cancel_debt)
+            }
+            Command::HoldInvoice(hold) => {
+                self.on_record(&hold.postpone.invoice, hold, hold_invoice)
+            }
+            Command::PostponeInvoice(postpone) => {
+                self.on_invoice(&postpone.invoice, postpone, postpone_invoice)
+            }
+            Command::RetryInvoice(retry) => self.on_invoice(&retry.invoice, retry, retry_invoice),
+            Command::RetryWithDefaultMethod(retry) => {
+                self.on_invoice(&retry.invoice, retry, retry_with_default_method)
+            }
+            Command::PauseCharges(pause) => Ok(pause_charges(&mut self.cx, pause)),
+            Command::FinishUpgrade(finish) | Command::StartRelease(finish) => {
+                Ok(self.finish_upgrade(finish))
+            }
+            Command::WithRecords(with) => self.with_records(with),
+            Command::MarkInvoicePaid(mark) => self.on_invoice(&mark.invoice, mark, mark_paid),
+            Command::WithdrawInvoice(cancel) => {
+                self.on_invoice(&cancel.invoice, &cancel.into(), withdraw_invoice)
+            }
+            Command::StrikePayment(strike) => self.strike(strike),
+            Command::Act(act) => self.act(act),
+            Command::ReportDisputeStage(report) => {
+                self.on_invoice(&report.invoice, &**report, report_dispute_stage)
+            }
+            Command::LowerDispute(lower) => {
+                self.on_invoice(&lower.invoice, &**lower, lower_dispute)
+            }
+            Command::ReportOnPayment(report) => {
+                self.on_invoice(&report.invoice, &**report, report_on_payment)
+            }
+            Command::ReportLostChange(report) => {
+                self.on_invoice_or_new(&report.invoice, &**report, report_lost_change)
+            }
+            // `run_and_note` stores the cause.
+            Command::ReportUnpaid(report) => self.run_rule(&report.step.command()),
+            Command::RetryWithNewMethod(retry) => {
+                self.on_invoice(&retry.invoice, retry, retry_with_new_method)
+            }
+            Command::AnnounceNeeds(ids) => Ok(self.announce_needs(ids)),
+            Command::ReportFinding(finding) => self.report_finding(finding),
+            Command::EndFinding(end) => Ok(self.end_finding(end)),
+            Command::ForgetObject(forget) => {
+                self.on_invoice(&forget.invoice, forget, forget_object)
+            }
+            Command::CancelInvoice(cancel) => {
+                self.on_invoice(&cancel.invoice, &cancel.into(), cancel_invoice)
+            }
+            Command::RequeueInvoice(requeue) => {
+                self.on_invoice(&requeue.invoice, requeue, requeue_invoice)
+            }
+            Command::BeginCharge(begin) => {
+                self.on_record(&begin.invoice, begin, |cx, invoice, begin| {
+                    begin_attempt(cx, invoice, begin, None)
+                })
+            }
+            Command::BeginPayment(payment) => {
+                self.on_record(&payment.begin.invoice, payment, |cx, invoice, payment| {
+                    begin_attempt(cx, invoice, &payment.begin, Some(payment.amount))
+                })
+            }
+            Command::BeginOwnCharge(begin) => {
+                self.begin_own_charge(&Begin::new(begin, OwnCaller::default(), None))
+            }
+            Command::BeginOwnAttempt(own) => {
+                self.begin_own_charge(&Begin::new(&own.begin, own.caller, None))
+            }
+            Command::BeginAtProvider(named) => {
+                let own = &named.attempt;
+                let provider = Some((&named.provider, named.admission));
+                self.begin_own_charge(&Begin::new(&own.begin, own.caller, provider))
+            }
+            Command::FinishOwnCharge(finish) => self
+                .with_invoice_or_new(&finish.key.invoice, |cx, invoice| {
+                    finish_own_charge(cx, invoice, finish, false)
+                }),
+            Command::EndOwnFunction(finish) => self
+                .with_invoice_or_new(&finish.key.invoice, |cx, invoice| {
+                    finish_own_charge(cx, invoice, finish, true)
+                }),
+            Command::ReportPayment(news) => self
+                .with_invoice_or_new(&news.invoice, |cx, invoice| {
+                    report_payment(cx, invoice, news, None)
+                }),
+            Command::ReportPaymentOfDay(report) => self
+                .with_invoice_or_new(&report.news.invoice, |cx, invoice| {
+                    report_payment(cx, invoice, &report.news, Some(report.day))
+                }),
+            Command::AnswerLookUp(found) => {
+                self.on_invoice_or_new(&found.key.invoice, &**found, answer_look_up)
+            }
+            Command::GiveBack(back) => {
+                self.on_invoice_or_new(&back.invoice, back, take_permission_back)
+            }
+            Command::ResolveByExport(export) => {
+                self.on_invoice_or_new(&export.key.invoice, &**export, resolve_by_export)
+            }
+            Command::QuestionPayment(question) => {
+                self.on_invoice(&question.invoice, &**question, question_shared_id)
+            }
+            Command::PaymentsChecked(index) => Ok(note_payments_checked(&mut self.cx, *index)),
+            Command::ChangeOwnInvoice(change) => self.change_own_invoice(change),
+            Command::RequestCharge(request) => self
+                .with_invoice_or_new(&request.submit.invoice, |cx, invoice| {
+                    request_charge(cx, invoice, request, None)
+                }),
+            Command::RequestAmount(exact) => self
+                .with_invoice_or_new(&exact.request.submit.invoice, |cx, invoice| {
+                    request_charge(cx, invoice, &exact.request, Some(exact.amount))
+                }),
+            Command::RequestLowerAmount(request) => {
+                self.on_invoice_or_new(&request.submit.invoice, &**request, request_lower_amount)
+            }
+            Command::ReportRepeat(report) => {
+                self.on_invoice(&report.invoice, &**report, report_repeat)
+            }
+            Command::OpenCustomerAttempt(open) => {
+                self.on_invoice(&open.invoice, open, open_customer_attempt)
+            }
+            Command::AttachProviderObject(attach) => {
+                self.on_record(&attach.invoice, attach, attach_object)
+            }
+            Command::SettleCharge(settle) => {
+                self.on_invoice_or_new(&settle.invoice, &**settle, settle_charge)
+            }
+            Command::ResolveCharge(resolve) => {
+                self.on_invoice_or_new(&resolve.invoice, &**resolve, resolve_charge)
+            }
+            Command::ForceRelease(force) => self.on_record(&force.invoice, force, force_release),
+            Command::PauseProvider(pause) => pause_provider(&mut self.cx, pause),
+            Command::AllowCharges(allow) => Ok(allow_charges(&mut self.cx, allow)),
+            Command::StopAsReplaced(other) => Ok(self.stop_as_replaced(other)),
+            Command::LiftStop(evidence) => self.lift_stop(evidence),
+            Command::Tick => Ok(Reply::Done),
+            Command::AcquireLeases(items) => Ok(self.run_items(items, billing_leases::acquire)),
+            Command::RenewLeases(items) => Ok(self.run_items(items, billing_leases::renew)),
+            Command::ReleaseLeases(items) => Ok(self.run_items(items, billing_leases::release)),
+        }
+    }
+
+    /// Runs each item as if it were a command of its own. A freed invoice goes to its next waiter
+    /// before the next item runs.
+    fn run_items<T>(
+        &mut self,
+        items: &[T],
+        run: fn(&mut Self, &T) -> Result<Reply, Rejection>,
+    ) -> Reply {
+        let results = items.iter().map(|item| {
+            let result = run(self, item);
+            self.serve_freed_invoices();
+            result
+        });
+        Reply::Each(results.collect())
+    }
+}

@@ -1,0 +1,98 @@
+//! Marks the journal of an own invoice, from where on it has one sum. See docs/internals/own-sum.md.
+
+use billing_account::Question;
+
+use super::journal::{append_from, new_fact};
+use super::older::one_sum::{add_waiver, count_waiting_total, explain_refunds};
+use crate::entry::EntryKind;
+use crate::journal::{Fact, FactKind, Origin};
+use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Invoice, Phase};
+
+pub(super) fn is_to_convert(cx: &Context, invoice: &Invoice) -> bool {
+    cx.has(Addition::OneSum)
+        && invoice.has_own_charges()
+        && invoice.submission.is_some()
+        && !invoice.has_one_sum()
+}
+
+/// Converts the invoice if that is due. The caller must then decide its status.
+pub(super) fn adopt_one_sum(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    if !is_to_convert(cx, invoice) {
+        return;
+    }
+    let old = (!invoice.is_plain()).then(|| invoice.account());
+    let marker = Fact {
+        origin: Origin::Ledger,
+        recorded_at: None,
+        ..new_fact(cx, invoice, FactKind::OneSum)
+    };
+    invoice.change().open_journal().push(marker);
+    let Some(old) = old else {
+        return;
+    };
+    let is_cancelled = old.book.cancellation.is_some();
+    if is_cancelled || old.book.accepted.is_some() {
+        // A cancellation gave up any later total.
+        if is_cancelled {
+            count_waiting_total(cx, invoice);
+        }
+        // The waiver has no place among the earlier facts, so their refunds must not depend on it.
+        if old.asked(Question::RefundPurpose).next().is_none() {
+            // Gifts above the whole debt are what a later credit note has explained.
+            let gifts = old
+                .balance
+                .refunded
+                .saturating_sub(old.purposes.by_dates.total());
+            let new = invoice.account();
+            let returned = if gifts > old.sums.whole {
+                &new.purposes.most
+            } else {
+                &old.purposes.by_dates
+            };
+            explain_refunds(cx, invoice, &old, returned);
+        }
+        let kept = invoice.change().extension.kept_before_return.take();
+        let kept = kept.map_or(0, |kept| kept.min(old.sums.whole));
+        let whole = invoice.account().sums.whole;
+        let mut owed = old.balance.owed.max(kept);
+        // Only a person keeps an excess.
+        if old.book.accepted.is_none() {
+            owed = owed.min(whole);
+        }
+        add_waiver(cx, invoice, whole.cast_signed() - owed.cast_signed());
+    }
+    let mut permitted = old.balance.due;
+    let open = invoice.open_sum();
+    if invoice.is_version_accepted() && count_waiting_total(cx, invoice) {
+        // A person has billed or refunded the difference, so it changes no open sum.
+        let new = invoice.account();
+        explain_refunds(cx, invoice, &new, &new.purposes.most);
+        add_waiver(cx, invoice, invoice.open_sum() - open);
+        // After a return, that version has stopped all charges.
+        permitted = 0;
+    }
+    if invoice.balance().due > permitted {
+        let changed = FactKind::RulesChanged {
+            due: permitted,
+            to_refund: old.balance.to_refund,
+        };
+        append_from(cx, Origin::Ledger, invoice, changed);
+    }
+}
+
+impl Invoice {
+    /// Whether the invoice has no question, no waiting version, and no fact that the rules of release 7
+    /// read in another way.
+    pub(crate) fn is_plain(&self) -> bool {
+        let is_read_alike = |fact: &Fact| match &fact.kind {
+            FactKind::Cancelled { .. } | FactKind::Accepted { .. } => false,
+            FactKind::Entry(posting) => !matches!(posting.kind, EntryKind::Refund { .. }),
+            _ => true,
+        };
+        !matches!(self.phase, Phase::Review(_))
+            && self.next_debt().is_none()
+            && self.extension.journal.iter().flatten().all(is_read_alike)
+    }
+}

@@ -1,0 +1,140 @@
+//! Finds the entry of an own attempt's payment, whichever id a report names. A further id of the
+//! provider is a question, because a library may have sent the request twice.
+
+use std::borrow::Cow;
+
+use billing_leases::{Attempt, Proof};
+
+use super::change::change_money;
+use super::journal::append_fact;
+use super::status::MoneyChangeCause;
+use super::unchecked::audit_named_payment;
+use crate::command::RecordEntry;
+use crate::entry::EntryKind;
+use crate::ids::{AttemptNumber, IdempotencyKey, Reference};
+use crate::journal::{Doubt, FactKind, Posting};
+use crate::ledger::attempt::attempts::own_key;
+use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::payments::usable_id;
+use crate::ledger::record::state::Invoice;
+use crate::own_charge::PaymentAlias;
+use crate::rejection::Rejection;
+use crate::reply::Reply;
+use crate::rule;
+
+/// Returns the id under which to record a payment of attempt `number`. That is the id of an own
+/// attempt's first payment, unless both reports have named different ids of the provider.
+///
+/// For example, the holder reports 80 without an id, and a look-up reports `pay_7`. The
+/// customer has paid 80, and not 160.
+pub(super) fn id_of_own_payment(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    number: AttemptNumber,
+    reported: Reference,
+) -> Reference {
+    if let Some(recorded) = invoice.recorded_id_of(&reported) {
+        return recorded.clone();
+    }
+    let own = invoice.attempt(number).and_then(Attempt::own);
+    let (Some(own), Some(first)) = (own, invoice.payment_of_attempt(number).cloned()) else {
+        return reported;
+    };
+    let derived = derived_id(&own_key(cx, invoice, number));
+    if reported == derived {
+        return first;
+    }
+    if first != derived || own.alias.is_some() {
+        return reported;
+    }
+    let alias = PaymentAlias {
+        recorded_id: derived,
+        provider_id: reported,
+    };
+    invoice.change().slot.set_alias(number, alias);
+    audit_named_payment(cx, invoice, &first);
+    first
+}
+
+impl Invoice {
+    /// Returns the entry with the ids under which the ledger has its payment. A payment that was
+    /// first reported without an id stays under the derived one, and people use the provider's.
+    pub(super) fn with_recorded_ids<'a>(&self, record: &'a RecordEntry) -> Cow<'a, RecordEntry> {
+        let named = record.kind.payment().unwrap_or(&record.id);
+        let Some(recorded) = self.recorded_id_of(named).cloned() else {
+            return Cow::Borrowed(record);
+        };
+        let mut record = record.clone();
+        match &mut record.kind {
+            EntryKind::Payment | EntryKind::Transfer => record.id = recorded,
+            EntryKind::Refund { payment, .. } | EntryKind::Dispute { payment } => {
+                *payment = recorded
+            }
+            EntryKind::CreditNote => {}
+        }
+        Cow::Owned(record)
+    }
+
+    /// Whether this is an own attempt that has a payment already. A payment with another id may be
+    /// a second charge, or the same payment under another name.
+    pub(super) fn has_own_payment(&self, number: AttemptNumber) -> bool {
+        self.attempt(number).and_then(Attempt::own).is_some()
+            && self.payment_of_attempt(number).is_some()
+    }
+
+    /// Whether this is an own attempt whose payment a bank has returned.
+    fn has_returned_payment(&self, number: AttemptNumber) -> bool {
+        let attempt = self
+            .attempt(number)
+            .filter(|attempt| attempt.own().is_some());
+        matches!(
+            attempt.and_then(|attempt| attempt.proof.as_ref()),
+            Some(Proof::Struck { reference, .. }) if self.is_returned(reference)
+        )
+    }
+}
+
+/// Returns the id of a payment that was reported without one.
+pub(crate) fn derived_id(key: &IdempotencyKey) -> Reference {
+    usable_id(&key.to_string())
+}
+
+/// Whether a new payment id of this attempt is a second one: the attempt is an own one, and has
+/// made a payment, even one that a bank has returned.
+pub(crate) fn asks_about_second_id(cx: &Context, invoice: &Invoice, number: AttemptNumber) -> bool {
+    cx.has(Addition::LaterNews)
+        && (invoice.has_own_payment(number) || invoice.has_returned_payment(number))
+}
+
+/// Records a payment under a second id of attempt `number`. It is in question, and counts only
+/// once a person has said that it is a further payment.
+pub(super) fn record_second_id(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    mut payment: Posting,
+    number: AttemptNumber,
+) -> Result<Reply, Rejection> {
+    if !rule!(SecondIdIsQuestion) {
+        return invoice.status_reply();
+    }
+    let attempt = invoice.attempt(number);
+    let asked = attempt.and_then(|attempt| invoice.amount_of_attempt(attempt));
+    payment.amount = payment.amount.or(asked);
+    payment.number = Some(number);
+    payment.own = true;
+    let entry = payment.id.clone();
+    let words = format!("the payment of attempt {number} has the second id {entry}");
+    cx.audit_decision(&invoice.id, &words);
+    change_money(
+        cx,
+        invoice,
+        MoneyChangeCause::Contradiction,
+        |cx, invoice| {
+            let doubt = Doubt::SecondId;
+            append_fact(cx, invoice, FactKind::Entry(Box::new(payment)));
+            append_fact(cx, invoice, FactKind::Doubted { entry, doubt });
+        },
+    );
+    invoice.status_reply()
+}

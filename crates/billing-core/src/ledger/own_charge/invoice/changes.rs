@@ -1,0 +1,149 @@
+//! Lets an application cancel and retry its invoice, and record a transfer or a credit note. Leaves the
+//! money to the rules that every invoice has. See docs/internals/own-invoices.md.
+
+use super::versions::follow_version;
+use crate::command::{CancelDebt, CancelInvoice, OwnChange, OwnEntry, RecordEntry, RetryInvoice};
+use crate::debt::{Awaited, Owner};
+use crate::digest::{Tag, digest};
+use crate::entry::EntryKind;
+use crate::ids::{Evidence, Reference};
+use crate::ledger::collection::case::needs_person;
+use crate::ledger::collection::causes::{Note, store_note};
+use crate::ledger::money::awaited::record_early;
+use crate::ledger::money::cancellation::cancel_debt;
+use crate::ledger::money::requeue::retry_invoice;
+use crate::ledger::own_charge::attempt_end::await_next_call;
+use crate::ledger::own_charge::next_call::with_next_call;
+use crate::ledger::own_charge::state::own_state;
+use crate::ledger::record::context::Context;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Invoice, Phase};
+use crate::limits::OWN_RETRIES_MAX;
+use crate::own_invoice::OwnInvoiceView;
+use crate::rejection::{Rejection, invalid};
+use crate::reply::ReviewReason;
+use crate::rule;
+
+/// Applies the change. All but a retry may come before the first Begin. Refuses an invoice that
+/// workers may charge.
+pub(crate) fn apply_change(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    change: &OwnChange,
+) -> Result<(), Rejection> {
+    invoice.check_is_own()?;
+    match change {
+        OwnChange::Cancel { reason } => cancel_own(cx, invoice, reason.clone()),
+        OwnChange::Retry { id } => retry_own(cx, invoice, id),
+        OwnChange::Transfer(entry) => record_own(cx, invoice, entry, EntryKind::Transfer),
+        OwnChange::CreditNote(entry) => record_own(cx, invoice, entry, EntryKind::CreditNote),
+    }
+}
+
+/// Makes a changed invoice an own one, and lets a waiting version count.
+pub(crate) fn follow_change(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    if !invoice.has_own_charges() {
+        invoice.give_to_application();
+        await_next_call(cx, invoice);
+    }
+    follow_version(cx, invoice);
+}
+
+/// Cancels the unpaid rest. During a charge, the cancellation counts when the attempt ends. After a
+/// person has reopened the invoice, it gives up nothing, so that the open sum is listed.
+fn cancel_own(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    reason: Option<Evidence>,
+) -> Result<(), Rejection> {
+    if invoice.is_cancelled() {
+        return Ok(());
+    }
+    // A withdrawal needs an open invoice, and then asks for the missing outcome again.
+    if invoice.phase == Phase::Review(ReviewReason::Unanswered)
+        && invoice.unresolved_attempt().is_some()
+        && invoice.balance().due > 0
+    {
+        invoice.change().set_phase(Phase::Ready);
+    }
+    cx.act.may_be_repeat = invoice.was_reopened();
+    let mut debt = CancelDebt::from(&CancelInvoice {
+        invoice: invoice.id.clone(),
+        reason,
+    });
+    debt.even_if_unknown = rule!(EarlyCancellationHolds);
+    cancel_debt(cx, invoice, &debt).map(drop)
+}
+
+/// Starts a new round of attempts, or ends the wait after a decline. Each id counts once, also if
+/// there is nothing to retry: its late repeat could otherwise charge returned money.
+fn retry_own(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    id: &Reference,
+) -> Result<(), Rejection> {
+    invoice.check_is_invoice()?;
+    let digest = digest(Tag::RetryId, id, &mut cx.scratch) as u64;
+    let known = invoice.extension.retry_ids.as_deref().unwrap_or_default();
+    if known.contains(&digest) && rule!(RetryCountsOnce) {
+        return Ok(());
+    }
+    if known.len() >= OWN_RETRIES_MAX {
+        let bound = format!(
+            "that of an invoice with fewer than {OWN_RETRIES_MAX} retries by its application"
+        );
+        return Err(invalid("invoice_id", bound));
+    }
+    // The ledger may lack payments or a won dispute, or an operator may be correcting a mistake.
+    let is_for_operator = invoice.asks_about_look_up()
+        || invoice.check_news_recorded().is_err()
+        || invoice.extension.grace_until > Some(cx.scalars.now);
+    if invoice.is_open() && !invoice.may_be_charged() && !is_for_operator {
+        let retry = RetryInvoice {
+            invoice: invoice.id.clone(),
+            reason: Evidence::new(&format!("its application has asked, for {id}")).ok(),
+            only_waiting: false,
+        };
+        let had_failed = invoice.phase == Phase::Failed;
+        retry_invoice(cx, invoice, &retry)?;
+        if had_failed && invoice.phase != Phase::Failed && invoice.is_open_debt() {
+            store_note(cx, invoice, Note::Retry);
+        }
+    }
+    let known = invoice.change().extension.retry_ids.get_or_insert_default();
+    known.reserve_exact(1);
+    known.push(digest);
+    Ok(())
+}
+
+fn record_own(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    entry: &OwnEntry,
+    kind: EntryKind,
+) -> Result<(), Rejection> {
+    let mut record = RecordEntry::new(&invoice.id, &entry.id, kind);
+    record.amount = Some(entry.amount);
+    record.currency = Some(entry.currency);
+    record.at = entry.at;
+    let awaited = Awaited {
+        owner: Some(Owner::Api),
+        ..Awaited::default()
+    };
+    record_early(cx, invoice, &record, &awaited).map(drop)
+}
+
+pub(crate) fn own_invoice_of(cx: &Context, invoice: &Invoice, to_refund: u64) -> OwnInvoiceView {
+    let balance = invoice.balance();
+    let state = with_next_call(cx, invoice, own_state(cx, invoice, true), to_refund);
+    let mut view = OwnInvoiceView::new(invoice.id.clone(), state);
+    view.debt = invoice.debt();
+    view.version = invoice.highest_version();
+    view.credited = balance.credited;
+    view.paid = balance.paid;
+    view.refunded = balance.refunded;
+    view.returned = balance.disputed;
+    view.due = balance.due;
+    view.needs_person = needs_person(cx, invoice);
+    view
+}

@@ -1,0 +1,124 @@
+//! Lets a higher version of an invoice correct its debt. See docs/internals/own-invoices.md.
+
+use crate::command::StateDebt;
+use crate::debt::Owner;
+use crate::ids::Priority;
+use crate::journal::Origin;
+use crate::ledger::money::change::convert_for_version;
+use crate::ledger::money::debts::{apply_statement, store_correction};
+use crate::ledger::record::context::Context;
+use crate::ledger::record::debt::submission_of;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Invoice, Phase};
+use crate::own_charge::{OwnChargeState, OwnDebt};
+use crate::own_invoice::OwnVersion;
+use crate::reply::Reply;
+
+/// Stores a new version, which must not be outdated, and corrects the debt if that is possible now.
+pub(crate) fn raise_version(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    debt: &OwnDebt,
+    number: u64,
+) {
+    if invoice.highest_version() == Some(number) {
+        return;
+    }
+    convert_for_version(cx, invoice, debt);
+    let next_debt = Some(debt.clone());
+    let known = invoice.extension.version.as_deref();
+    let is_accepted = known.is_some_and(|known| known.is_accepted && known.next_debt == next_debt);
+    invoice.change().extension.version = Some(Box::new(OwnVersion {
+        number,
+        next_debt,
+        is_accepted,
+    }));
+    follow_version(cx, invoice);
+}
+
+/// Records the debt of the highest version. Another total counts at once. Another customer or
+/// currency counts only on an open invoice whose money neither is recorded nor may run.
+///
+/// For example, a fee raises 49 to 54 while a debit of 49 is pending. If the debit fails, 54 are
+/// due. If it succeeds, the invoice is paid, and a person decides about the 5.
+pub(crate) fn follow_version(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    let Some(next) = invoice.next_debt().cloned() else {
+        return;
+    };
+    if invoice.has_one_sum() {
+        count_total(cx, invoice);
+    }
+    if Some(&next) == invoice.debt().as_ref() || restate(cx, invoice, &next) {
+        invoice.end_next_debt();
+    }
+}
+
+/// Lets the total of the highest version count, unless the journal is full.
+fn count_total(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    let Some((submit, recorded)) = invoice.next_total().zip(invoice.submission.clone()) else {
+        return;
+    };
+    let origin = std::mem::replace(&mut cx.origin, Origin::Ledger);
+    if store_correction(cx, invoice, &recorded, &submit).is_ok() {
+        invoice.change().extension.open_amount_at = None;
+    }
+    cx.origin = origin;
+}
+
+/// Replaces the whole debt of an open invoice, and returns whether its money has allowed that.
+fn restate(cx: &mut Context, invoice: &mut InvoiceHandle, next: &OwnDebt) -> bool {
+    let Some((recorded, stated)) = invoice.debt().zip(invoice.stated()) else {
+        return false;
+    };
+    // If a person has dealt with that version, it may be billed under another id.
+    if !invoice.is_open() || invoice.may_be_charged() || invoice.is_version_accepted() {
+        return false;
+    }
+    let submit = submission_of(&invoice.id, next, Priority::default());
+    let mut correction = StateDebt::new(submit, Owner::Api);
+    correction.replaces_revision = stated.revision;
+    correction.former_customer = Some(recorded.customer);
+    let is_restated = apply_statement(cx, invoice, &correction).is_ok();
+    if is_restated {
+        invoice.change().extension.open_amount_at = None;
+    }
+    is_restated
+}
+
+impl Invoice {
+    /// Adds the recorded total to a state.
+    pub(crate) fn with_total(&self, state: OwnChargeState) -> OwnChargeState {
+        match &self.submission {
+            Some(debt) => OwnChargeState::WithTotal {
+                state: Box::new(state),
+                total: debt.amount,
+            },
+            None => state,
+        }
+    }
+
+    /// Builds the reply with this state. With a version, the recorded total can differ from the
+    /// caller's, so the reply has it.
+    pub(crate) fn reply_with(&self, state: OwnChargeState) -> Reply {
+        let state = match self.extension.version {
+            Some(_) => self.with_total(state),
+            None => state,
+        };
+        Reply::OwnChargeState(Box::new(state))
+    }
+}
+
+impl InvoiceHandle {
+    /// Notes an operator's word that the recorded money stays, although the highest version has
+    /// another debt.
+    pub(crate) fn accept_version(&mut self) {
+        let is_asked = match self.phase {
+            Phase::Paid => self.next_debt().is_some(),
+            Phase::Review(_) => self.asks_only_about_version(),
+            Phase::Ready | Phase::Failed | Phase::Cancelled => false,
+        };
+        if is_asked && let Some(version) = &mut self.change().extension.version {
+            version.is_accepted = true;
+        }
+    }
+}

@@ -1,0 +1,246 @@
+//! A person's decisions about the sum of an own invoice: to give money up, to keep an excess, and to
+//! make money due again. Each is a waiver with an amount. See docs/internals/own-sum.md.
+
+use billing_account::{Account, Line, Question};
+
+use crate::command::RequeueInvoice;
+use crate::entry::EntryKind;
+use crate::ids::{AmountMinor, Evidence, Reference};
+use crate::journal::{Fact, FactKind, Origin};
+use crate::ledger::money::change::change_money;
+use crate::ledger::money::journal::{append_fact, new_fact};
+use crate::ledger::money::requeue::requeue_invoice;
+use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::money::waivers::waiver;
+use crate::ledger::own_charge::attempt_end::await_next_call;
+use crate::ledger::record::context::Context;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Invoice, Phase};
+use crate::money::Money;
+use crate::rejection::{Rejection, invalid};
+use crate::reply::Reply;
+
+/// What an operator's "charged" does for a payment that counts already.
+enum Confirmation {
+    /// The merchant keeps this much of the excess.
+    Keep(u64),
+    /// The merchant gives up this open sum.
+    GiveUp(u64),
+    /// The question about the payment ends, and no sum changes.
+    EndQuestion,
+    Nothing,
+}
+
+/// What an operator's "charged" has just done. The same command may then be its repeat.
+#[derive(Clone, Copy)]
+enum LastReport {
+    Recorded,
+    Confirmed,
+}
+
+/// Gives up the open sum of a PAID or CANCELLED invoice, and refuses another amount. A repeat
+/// changes nothing.
+pub(crate) fn give_up(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    amount: AmountMinor,
+) -> Result<Reply, Rejection> {
+    let account = invoice.account();
+    let open = account.sums.uncollected();
+    let newest = account.book.standing_waivers().last();
+    if open == 0 && newest.is_some_and(|line| line.waiver.amount == amount.get().cast_signed()) {
+        return invoice.status_reply();
+    }
+    if open == 0 || !invoice.is_settled() {
+        let bound = "that of a paid or cancelled own invoice with an open sum";
+        return Err(invalid("invoice_id", bound));
+    }
+    if amount.get() != open {
+        return Err(invalid("amount_minor", format!("{open}, which is open")));
+    }
+    give_up_open_sum(cx, invoice)?;
+    invoice.status_reply()
+}
+
+/// Gives up the open sum of a PAID or CANCELLED invoice. Changes nothing without one.
+pub(crate) fn give_up_open_sum(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+) -> Result<(), Rejection> {
+    let account = invoice.account();
+    let open = account.sums.uncollected();
+    if open > 0 && invoice.is_settled() {
+        invoice.check_room()?;
+        waive(cx, invoice, &account, open.cast_signed(), None);
+    }
+    Ok(())
+}
+
+/// Makes `amount` due on a PAID or CANCELLED invoice. Whatever else a requeue would make due is
+/// given up. A repeat changes nothing.
+///
+/// For example, an invoice of 80 is cancelled with 61 paid, and a bank returns the 61. Reopening it
+/// for 61 leaves the other 19 given up.
+pub(crate) fn reopen(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    amount: AmountMinor,
+    reason: Option<Evidence>,
+) -> Result<Reply, Rejection> {
+    if invoice.has_own_charges() && invoice.is_open() && invoice.balance().due == amount.get() {
+        return invoice.status_reply();
+    }
+    if !invoice.has_own_charges() || !invoice.is_settled() {
+        let bound = "that of a paid or cancelled invoice which its application charges itself";
+        return Err(invalid("invoice_id", bound));
+    }
+    let reopened = invoice.account_after([new_fact(cx, invoice, FactKind::Requeued)]);
+    let most = reopened.balance.due;
+    let Some(rest) = most.checked_sub(amount.get()) else {
+        let bound = format!("at most {most}, which is unpaid");
+        return Err(invalid("amount_minor", bound));
+    };
+    let id = invoice.id.clone();
+    requeue_invoice(
+        cx,
+        invoice,
+        &RequeueInvoice {
+            invoice: id,
+            reason,
+        },
+    )?;
+    if rest > 0 {
+        waive(cx, invoice, &reopened, rest.cast_signed(), None);
+    }
+    await_next_call(cx, invoice);
+    invoice.status_reply()
+}
+
+/// Takes an operator's "charged" for a payment that counts already. A command that may be a
+/// repeat keeps money only if the act is confirmed or has a version.
+pub(crate) fn confirm_own_payment(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    account: &Account,
+    payment: &Line,
+) -> Result<(), Rejection> {
+    let id = payment.id();
+    let last_report = invoice.last_report_of(id);
+    let is_deliberate = cx.act.confirmed || cx.act.has_version;
+    match invoice.confirmation_of(account, payment, last_report) {
+        Confirmation::Keep(_) if last_report.is_some() && !is_deliberate => {
+            let bound = "set: this payment is confirmed already, and a second confirmation \
+                         keeps the money that is too much";
+            return Err(invalid("confirmed", bound));
+        }
+        Confirmation::Keep(kept) => {
+            // A hidden part of the waivers would otherwise replace the money that the merchant
+            // keeps.
+            let shown = account.sums.own.map_or(0, |own| own.given_up);
+            let hidden = (account.book.waived() - shown).max(0);
+            waive(cx, invoice, account, -kept.cast_signed() - hidden, Some(id));
+        }
+        Confirmation::GiveUp(open) => waive(cx, invoice, account, open.cast_signed(), None),
+        Confirmation::EndQuestion => {
+            change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
+                append_fact(cx, invoice, FactKind::Confirmed { entry: id.clone() });
+            });
+        }
+        Confirmation::Nothing => {}
+    }
+    Ok(())
+}
+
+/// Records and audits a person's waiver.
+fn waive(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    account: &Account,
+    amount: i64,
+    kept: Option<&Reference>,
+) {
+    if let Some(currency) = invoice.currency() {
+        let money = Money::new(amount.unsigned_abs(), currency);
+        let words = match kept {
+            Some(payment) => format!("a person has kept {money} of {payment}"),
+            None => format!("a person has given up {money}"),
+        };
+        cx.audit_decision(&invoice.id, &words);
+    }
+    change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
+        append_fact(cx, invoice, waiver(account, amount, kept));
+    });
+}
+
+/// Returns how much of the excess a person may keep with this payment. One payment too many must be
+/// refunded or struck, so that is 0 for several payments, unless the excess was once owed.
+fn may_keep(account: &Account, payment: &Line) -> u64 {
+    let excess = account.balance.to_refund;
+    let given_up = account
+        .sums
+        .own
+        .map_or(0, |own| own.given_up.max(0).unsigned_abs());
+    let may_keep_all =
+        excess <= given_up || account.received().count() == 1 || account.is_above_lower_total();
+    match account.question_about(payment.id()) {
+        Some(Question::PaidBeforeCancellation) => excess.min(given_up).min(payment.left()),
+        None if may_keep_all => excess,
+        Some(_) | None => 0,
+    }
+}
+
+impl Invoice {
+    /// Decides what an operator's "charged" does for a payment that counts already. It answers the
+    /// question about that payment. If the invoice has no question, it decides about the sum.
+    fn confirmation_of(
+        &self,
+        account: &Account,
+        payment: &Line,
+        last_report: Option<LastReport>,
+    ) -> Confirmation {
+        let question = account.question_about(payment.id());
+        let has_question = !account.questions.is_empty()
+            || account.rule_change.is_some()
+            || self.share_question().is_some();
+        let kept = may_keep(account, payment);
+        let open = account.sums.uncollected();
+        // A review without a question waits for this command.
+        let is_awaited = matches!(self.phase, Phase::Review(_)) && !self.needs_review();
+        match (question, last_report) {
+            _ if self.unresolved_attempt().is_some() => Confirmation::Nothing,
+            (None, _) if has_question => Confirmation::Nothing,
+            _ if kept > 0 => Confirmation::Keep(kept),
+            (_, Some(LastReport::Confirmed)) => Confirmation::Nothing,
+            // These have other answers.
+            (Some(Question::PaidBeforeCancellation | Question::Short), _) => Confirmation::Nothing,
+            (Some(_), _) => Confirmation::EndQuestion,
+            (None, None) if open > 0 => Confirmation::GiveUp(open),
+            (None, _) if is_awaited => Confirmation::EndQuestion,
+            (None, _) => Confirmation::Nothing,
+        }
+    }
+
+    /// Returns the newest change of the journal, if that is an operator's "charged" for this payment.
+    fn last_report_of(&self, id: &Reference) -> Option<LastReport> {
+        let journal = self.journal();
+        // The facts that come with an entry.
+        let is_remark =
+            |fact: &&Fact| matches!(fact.kind, FactKind::Debit { .. } | FactKind::Dated { .. });
+        let fact = journal.iter().rfind(|fact| !is_remark(fact))?;
+        match &fact.kind {
+            FactKind::Confirmed { entry } if entry == id => Some(LastReport::Confirmed),
+            FactKind::Entry(posting) if posting.id == *id && posting.kind == EntryKind::Payment => {
+                (fact.origin == Origin::Operator).then_some(LastReport::Recorded)
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether a person has made the invoice due after it was paid or cancelled, also by an undo.
+    pub(super) fn was_reopened(&self) -> bool {
+        let mut journal = self.extension.journal.iter().flatten();
+        let was_cancelled = journal.any(|fact| matches!(fact.kind, FactKind::Cancelled { .. }));
+        let was_requeued = self.has_one_sum() && !self.account().book.reopened_at.is_empty();
+        (was_cancelled || was_requeued) && !self.is_cancelled()
+    }
+}

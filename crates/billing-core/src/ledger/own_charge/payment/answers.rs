@@ -1,0 +1,255 @@
+//! Takes a person's answers about the entries of an own invoice, and keeps the news that the ledger
+//! could not record until a person has checked it.
+
+use billing_account::Question;
+use billing_leases::Attempt;
+
+use super::life_cycle::record_status;
+use super::questions::{claim_doubted_payment, claim_returned_payment};
+use super::reversals::{follow_return_dates, note_date_of_return};
+use super::second_ids::join_payments;
+use super::tracked::{Report, Source, succeeded};
+use crate::command::{Charged, EntryAnswer};
+use crate::ids::{AttemptNumber, Reference};
+use crate::journal::{Doubt, FactKind};
+use crate::ledger::attempt::invoices::review_if_unanswered;
+use crate::ledger::money::change::change_money;
+use crate::ledger::money::doubts::{Direction, doubt_money_back, doubt_unclear_reversal};
+use crate::ledger::money::journal::{append_fact, audit_entry};
+use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::money::unchecked::note_unchecked_payment;
+use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::limits::UNRECORDED_NEWS_MAX;
+use crate::own_payment::UnrecordedNews;
+use crate::rejection::{Rejection, invalid};
+use crate::reply::Reply;
+
+/// Records the answer. A repeat changes no money. Refuses an invoice that workers charge.
+pub(crate) fn answer_entry(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    entry: &Reference,
+    answer: &EntryAnswer,
+) -> Result<Reply, Rejection> {
+    if !invoice.has_own_charges() {
+        let bound = "that of an invoice which its application charges itself";
+        return Err(invalid("invoice_id", bound));
+    }
+    match answer {
+        EntryAnswer::SameAs(other) => join_payments(cx, invoice, entry, other)?,
+        EntryAnswer::Stands => confirm_entry(cx, invoice, entry)?,
+        EntryAnswer::Reversed => answer_direction(cx, invoice, entry, Direction::Reversed)?,
+        EntryAnswer::NewsChecked => check_unrecorded_news(cx, invoice, entry)?,
+    }
+    invoice.status_reply()
+}
+
+/// Takes a person's word that the entry is money of its own, and is not reversed.
+fn confirm_entry(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    id: &Reference,
+) -> Result<(), Rejection> {
+    let account = invoice.account();
+    let line = account.book.line(id);
+    let line = line.ok_or_else(|| invalid("entry_id", "that of an entry of this invoice"))?;
+    let doubt = account.question_about(id).and(line.doubt);
+    match doubt.map(|(doubt, _)| doubt) {
+        Some(Doubt::SecondId | Doubt::MayRepeatNews | Doubt::OfStruckPayment) => {
+            invoice.check_room()?;
+            cx.audit_decision(&invoice.id, &format!("{id} repeats no other entry"));
+            change_money(cx, invoice, MoneyChangeCause::Answer, |cx, invoice| {
+                let entry = id.clone();
+                append_fact(cx, invoice, FactKind::Answered { entry });
+                if line.kind().is_money_in() {
+                    audit_entry(cx, invoice, &line.posting);
+                    note_unchecked_payment(cx, invoice);
+                }
+                for back in account.book.lines.iter() {
+                    if back.kind().payment() == Some(id) {
+                        doubt_money_back(cx, invoice, back.id());
+                    }
+                }
+                doubt_unclear_reversal(cx, invoice, id);
+            });
+            Ok(())
+        }
+        _ if line.kind().payment().is_some() => answer_direction(cx, invoice, id, Direction::Taken),
+        None if line.counts => Ok(()),
+        _ => Err(invalid(
+            "entry_id",
+            "that of a second id, a return or a refund",
+        )),
+    }
+}
+
+/// Takes a person's word about which way the money of a return or a refund has last moved.
+fn answer_direction(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    id: &Reference,
+    direction: Direction,
+) -> Result<(), Rejection> {
+    let account = invoice.account();
+    let line = account.book.line(id);
+    let Some(payment) = line.and_then(|line| line.kind().payment()) else {
+        return Err(invalid("entry_id", "that of a return or a refund"));
+    };
+    let is_asked = account.question_about(id).is_some();
+    if !is_asked && invoice.direction_of(id) == Some(direction) {
+        return Ok(());
+    }
+    let report = Report::new(payment, None, Source::Person);
+    note_date_of_return(cx, invoice, id, direction, &report)?;
+    let words = match direction {
+        Direction::Taken => format!("a person has seen that {id} is not reversed"),
+        Direction::Reversed => format!("a person has seen that {id} is reversed"),
+    };
+    cx.audit_decision(&invoice.id, &words);
+    follow_return_dates(cx, invoice, id, None, None)
+}
+
+/// Lists the invoice for news that the ledger has refused to record. A full list forgets the
+/// oldest news that is checked, or else keeps what it has: the invoice is listed then anyway.
+pub(super) fn note_unrecorded_news(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    news: UnrecordedNews,
+    why: &Rejection,
+) {
+    let all = invoice
+        .extension
+        .unrecorded_news
+        .as_deref()
+        .unwrap_or_default();
+    let is_same = |known: &UnrecordedNews| {
+        let is_new_date = known.is_checked
+            && news.dated.map(|range| range.first) > known.dated.map(|range| range.last);
+        known.payment == news.payment && known.status == news.status && !is_new_date
+    };
+    if all.iter().any(is_same) {
+        return;
+    }
+    if let Some(id) = news.id() {
+        cx.audit_decision(
+            &invoice.id,
+            &format!("the news about {id} is not recorded: {why}"),
+        );
+    }
+    let open = invoice.unrecorded_news();
+    let all = invoice
+        .change()
+        .extension
+        .unrecorded_news
+        .get_or_insert_default();
+    if all.len() >= UNRECORDED_NEWS_MAX
+        && let Some(oldest) = all.iter().position(|known| !open.contains(known))
+    {
+        all.remove(oldest);
+    }
+    if all.len() < UNRECORDED_NEWS_MAX {
+        all.push(news);
+    }
+}
+
+fn check_unrecorded_news(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    id: &Reference,
+) -> Result<(), Rejection> {
+    let mut all = invoice.extension.unrecorded_news.iter().flatten();
+    if !all.any(|news| news.id() == Some(id)) {
+        return Err(invalid("entry_id", "that of news which is not recorded"));
+    }
+    if invoice
+        .unrecorded_news()
+        .iter()
+        .any(|news| news.id() == Some(id))
+    {
+        let all = invoice
+            .change()
+            .extension
+            .unrecorded_news
+            .iter_mut()
+            .flatten();
+        for news in all.filter(|news| news.id() == Some(id)) {
+            news.is_checked = true;
+        }
+        cx.audit_decision(
+            &invoice.id,
+            &format!("a person has checked the news about {id}"),
+        );
+    }
+    Ok(())
+}
+
+/// Applies an operator's "charged" to what only own charges have: a payment that is pending,
+/// was returned, or was recorded without its attempt. Returns whether that has settled the matter.
+pub(crate) fn resolve_own_charged(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    number: AttemptNumber,
+    charged: &Charged,
+) -> Result<bool, Rejection> {
+    if !cx.has(Addition::OwnPayments) {
+        return Ok(false);
+    }
+    let entry = &charged.reference;
+    let is_second_id = invoice.is_second_id_in_question(entry);
+    if !is_second_id
+        && invoice.has_charge(entry)
+        && invoice
+            .account()
+            .asked(Question::MoneyBack)
+            .next()
+            .is_some()
+    {
+        // After a won dispute, this word would record the payment a second time.
+        let bound =
+            "that of an invoice without a question about a return or a refund: answer that first";
+        return Err(invalid("invoice_id", bound));
+    }
+    if invoice.holds(entry) {
+        invoice.accept_version();
+    }
+    let id = invoice.provider_id_of(entry).clone();
+    let is_own = invoice.attempt(number).and_then(Attempt::own).is_some();
+    if is_own
+        && (claim_doubted_payment(cx, invoice, number, entry)
+            || claim_returned_payment(cx, invoice, number, &id))
+    {
+        return Ok(true);
+    }
+    let is_open = is_own && invoice.is_unresolved(Some(number));
+    let is_recorded_again = is_open && id == *entry && invoice.holds(&invoice.entry_of(&id));
+    let is_news = if invoice.holds(entry) || is_recorded_again {
+        // It was recorded without its key, or the operator confirms it.
+        is_open
+            && invoice
+                .attempt_of(entry)
+                .is_none_or(|made_by| made_by == number)
+    } else {
+        let is_returned = invoice.has_own_charges()
+            && invoice.loss_of(&id).is_some()
+            && !invoice.account().book.is_void(&invoice.entry_of(&id));
+        id == *entry && (invoice.is_pending(&id) || is_returned)
+    };
+    if !is_news {
+        if invoice.holds(entry) && invoice.is_pending(&id) {
+            invoice.change().end_pending(&id, None);
+            review_if_unanswered(cx, invoice);
+        }
+        return Ok(false);
+    }
+    let attempt = invoice.attempt_of(&id).or(is_own.then_some(number));
+    let report = Report::new(&id, attempt, Source::Person);
+    record_status(
+        cx,
+        invoice,
+        report,
+        &succeeded(charged.amount, charged.currency),
+    )?;
+    review_if_unanswered(cx, invoice);
+    Ok(true)
+}

@@ -1,0 +1,56 @@
+//! Gives an entry the provider's date in place of one that the ledger has only assumed, so that its
+//! money counts in the right month.
+
+use super::tracked::Report;
+use crate::ids::Reference;
+use crate::journal::{EntryDate, FactKind};
+use crate::ledger::money::change::change_money;
+use crate::ledger::money::journal::append_fact;
+use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::time_range::TimeRange;
+
+/// In every time zone, a day begins with a quarter of an hour in UTC.
+const QUARTER_HOUR_MS: u64 = 900_000;
+
+/// Gives the entry the date of this news, if that has one and the entry's own is assumed.
+pub(super) fn replace_assumed_date(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    entry: &Reference,
+    report: &Report<'_>,
+) {
+    if let Some(at) = report.at.filter(|_| cx.has(Addition::LaterNews)) {
+        let day = cx.act.day;
+        let date = EntryDate { at, day };
+        replace_date(cx, invoice, entry, date, report.time_range());
+    }
+}
+
+/// Keeps an assumed date that is on the same day in every time zone. Most payments get a webhook
+/// a second after their report, and need no further fact for it. A refund always gets its date,
+/// because that decides which money it has returned.
+pub(crate) fn replace_date(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    entry: &Reference,
+    date: EntryDate,
+    range: TimeRange,
+) {
+    let account = invoice.account();
+    let Some(line) = account.book.line(entry) else {
+        return;
+    };
+    let quarters = range.first.0 / QUARTER_HOUR_MS..=range.last.0 / QUARTER_HOUR_MS;
+    let is_near = !line.is_refund()
+        && line
+            .at()
+            .is_some_and(|at| quarters.contains(&(at.0 / QUARTER_HOUR_MS)));
+    if !is_near && invoice.has_assumed_date(&account, line) && invoice.check_room().is_ok() {
+        change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
+            let entry = entry.clone();
+            append_fact(cx, invoice, FactKind::Dated { entry, date });
+        });
+    }
+}

@@ -1,0 +1,24 @@
+//! Follows an own payment after its request. See docs/internals/own-payments.md.
+//!
+//! - `life_cycle.rs` is the table of a payment's states and reports. Begin there.
+//! - `news.rs` finds the attempt that news belongs to, and `early_news.rs` keeps what has no invoice.
+//! - `pending.rs` records pending and failed payments, and `success.rs` those that have succeeded.
+//! - `outcome.rs` makes one payment of all reports that an attempt has charged.
+//! - `money_back.rs` records returns and refunds, and `reversals.rs` decides whether they stand.
+//! - `second_ids.rs` joins two ids of one payment, and `dates.rs` replaces assumed dates.
+//! - `questions.rs` asks a person about a payment, and `answers.rs` takes the answers.
+//! - `tracked.rs` keeps the payments that the journal does not have.
+
+pub(crate) mod answers;
+pub(crate) mod dates;
+mod early_news;
+pub(super) mod life_cycle;
+mod money_back;
+pub(crate) mod news;
+pub(super) mod outcome;
+pub(super) mod pending;
+pub(super) mod questions;
+mod reversals;
+mod second_ids;
+mod success;
+pub(super) mod tracked;

@@ -1,0 +1,172 @@
+//! Records the returns and refunds of own payments. `reversals.rs` decides whether one still counts.
+
+use billing_account::Account;
+
+use super::dates::replace_assumed_date;
+use super::questions::{claim_returned_payment, question_payment};
+use super::reversals::{follow_return_dates, note_date_of_return, reverse_money_back};
+use super::success::record_implied_success;
+use super::tracked::{Order, Report};
+use crate::command::{MoneyBack, RecordEntry};
+use crate::entry::EntryKind;
+use crate::ids::{AmountMinor, Reference, WallTime};
+use crate::journal::Doubt;
+use crate::ledger::money::doubts::{BackKind, Direction, twins};
+use crate::ledger::money::returns::{record_return, verify};
+use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::Invoice;
+use crate::rejection::{Rejection, invalid};
+
+/// Records a return or a refund. Refuses the id of any other entry, and a repeat with another
+/// amount.
+pub(super) fn record_money_back(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    report: Report<'_>,
+    back: &MoneyBack,
+    kind: BackKind,
+) -> Result<(), Rejection> {
+    if !cx.has(Addition::LaterNews) {
+        if invoice.has_money_back(report.payment, back, kind)? {
+            return Ok(());
+        }
+        return add_money_back(cx, invoice, report, back, kind);
+    }
+    let account = invoice.account();
+    let known = account.book.line(&back.id);
+    let is_same = |line| invoice.kind_of_money_back(line, report.payment) == Some(kind);
+    if back.id == *report.payment || !known.is_none_or(is_same) {
+        return Err(invalid("id", "new: it names another entry"));
+    }
+    let is_newer = note_date_of_return(cx, invoice, &back.id, Direction::Taken, &report)?;
+    // The success has come without a reference, so only this report names the payment's attempt.
+    if invoice.is_unresolved(report.attempt) && invoice.has_plain_success(report.payment) {
+        record_implied_success(cx, invoice, Report { at: None, ..report })?;
+    } else if let Some(number) = report.attempt {
+        claim_returned_payment(cx, invoice, number, report.payment);
+    }
+    match known {
+        Some(line) => verify(cx, invoice, &account, line, Some(back.amount)),
+        None => add_money_back(cx, invoice, report, back, kind)?,
+    }
+    if is_newer || known.is_none() {
+        follow_return_dates(cx, invoice, &back.id, Some(back.amount), report.at)?;
+    }
+    replace_assumed_date(cx, invoice, &back.id, &report);
+    if invoice.has_money_back_of(report.payment, back, kind) {
+        Ok(())
+    } else {
+        Err(invalid("amount_minor", "as it is recorded"))
+    }
+}
+
+/// Records the entry of a new return or refund. It proves that its payment has succeeded, so it
+/// may come first.
+fn add_money_back(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    report: Report<'_>,
+    back: &MoneyBack,
+    kind: BackKind,
+) -> Result<(), Rejection> {
+    let id = report.payment;
+    // After an earlier return, the payment's date is that return's, and says nothing about this one.
+    let is_overtaken = invoice.order_of(&report) == Order::Earlier
+        && (invoice.is_pending(id) || invoice.loss_of(id).is_none());
+    let is_reversed = invoice.direction_of(&back.id) == Some(Direction::Reversed);
+    let is_return = kind == BackKind::Return;
+    let account = invoice.account();
+    let mut entry = invoice.entry_to_take_from(id, back.amount, is_return);
+    let line = account.book.line(&entry);
+    let is_void = line.is_some_and(|line| line.void.is_some());
+    let is_all_lost = !is_void && line.is_some_and(|line| line.is_all_lost());
+    // A further return of a payment that is all lost belongs to a second presentation, unless it
+    // is the one that a person has typed.
+    let may_be_typed = cx.has(Addition::LaterNews)
+        && twins(&account, kind, back.amount).any(|twin| twin.is_typed(&account));
+    let is_presented_again = is_return && is_all_lost && !may_be_typed && !is_reversed;
+    let brings_success = line.is_none() || is_presented_again;
+    if brings_success {
+        record_implied_success(cx, invoice, report)?;
+        entry = invoice.entry_of(id);
+    }
+    if is_reversed {
+        reverse_money_back(cx, invoice, &back.id, &kind.of(&entry))?;
+    } else if is_return && !is_void && !invoice.is_second_id_in_question(id) {
+        let ends_pending = brings_success && invoice.holds(&entry);
+        let payment = invoice.change().track(id)?;
+        payment.attempt = report.attempt;
+        payment.date_new_status(report.at);
+        if is_overtaken {
+            payment.assume_pending(cx.scalars.now, cx.wall_earliest());
+        } else if ends_pending {
+            payment.pending = None;
+        }
+        invoice.await_retry();
+    }
+    let mut record = RecordEntry::new(&invoice.id, &back.id, kind.of(&entry));
+    record.amount = Some(back.amount);
+    record.at = report.at;
+    // The journal takes the very millisecond of the report for a missing date.
+    if !is_return && cx.has(Addition::OneSum) && report.at == Some(cx.wall_earliest()) {
+        record.at = report.at.map(|at| WallTime(at.0.saturating_sub(1)));
+    }
+    record_return(cx, invoice, &record, false)?;
+    // The provider may have two ids for one payment, whose money is then gone.
+    let other = match line {
+        None if cx.has(Addition::LaterNews) => invoice
+            .own_payment_beside(&entry)
+            .or_else(|| payment_beside(&account)),
+        None => invoice.own_payment_beside(&entry),
+        Some(line) if is_return && line.counts && cx.has(Addition::LaterNews) => {
+            invoice.payment_that_may_be(&account, line)
+        }
+        Some(_) => None,
+    };
+    if let Some(other) = other.filter(|_| !invoice.is_second_id_in_question(id)) {
+        question_payment(cx, invoice, other, Doubt::MayHaveOtherId);
+    }
+    Ok(())
+}
+
+/// Returns the first payment that still has money, such as one from the checkout.
+fn payment_beside(account: &Account) -> Option<Reference> {
+    let mut payments = account.received();
+    let payment = payments.find(|line| *line.kind() == EntryKind::Payment)?;
+    Some(payment.id().clone())
+}
+
+impl Invoice {
+    /// Whether the payment is recorded, is not pending again, and has lost no money to a bank.
+    fn has_plain_success(&self, id: &Reference) -> bool {
+        self.has_charge(&self.entry_of(id)) && !self.is_pending(id) && self.loss_of(id).is_none()
+    }
+
+    /// Returns the entry of the payment from which a return or a refund takes `amount`: the newest one
+    /// that has so much left, or else the one with the most. A payment that was recorded again has
+    /// several, and an operator may have struck the newest.
+    fn entry_to_take_from(
+        &self,
+        id: &Reference,
+        amount: AmountMinor,
+        is_return: bool,
+    ) -> Reference {
+        let account = self.account();
+        let taken = |entry: &Reference| {
+            let line = account.book.line(entry).filter(|line| line.counts);
+            let left = line.map_or(0, |line| {
+                let gone = if is_return { line.lost } else { line.refunded };
+                line.amount.saturating_sub(gone)
+            });
+            left.min(amount.get())
+        };
+        // An entry in question may be no money, and would take this return or refund with it.
+        let is_sure = |entry: &Reference| account.book.has_one_sum && !account.doubts(entry);
+        // Of equal entries, this returns the last.
+        let best = self
+            .entries_of(id)
+            .max_by_key(|entry| (taken(entry), is_sure(entry)));
+        best.unwrap_or_else(|| id.clone())
+    }
+}

@@ -1,0 +1,241 @@
+//! Takes later news about an own payment: finds its attempt, and passes it to the rule for its
+//! status.
+
+use billing_leases::Attempt;
+
+use super::answers::note_unrecorded_news;
+use super::dates::replace_assumed_date;
+use super::early_news::keep_early_news;
+use super::life_cycle::record_status;
+use super::questions::question_payment;
+use super::tracked::{Report, Source};
+use crate::audit::AuditEvent;
+use crate::command::{Charged, PaymentStatus, QuestionPayment, ReportPayment, Resolution};
+use crate::day::Day;
+use crate::ids::{AttemptNumber, Detail, Evidence, FencingToken, IdempotencyKey};
+use crate::journal::Doubt;
+use crate::ledger::attempt::attempts::own_key;
+use crate::ledger::money::unchecked::note_unchecked_from;
+use crate::ledger::own_charge::state::own_reply;
+use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::invoice_handle::{InvoiceHandle, not_found};
+use crate::ledger::record::state::Invoice;
+use crate::limits::{DAY_MS, REFERENCES_TRIED};
+use crate::own_payment::UnrecordedNews;
+use crate::rejection::{Rejection, invalid};
+use crate::reply::Reply;
+use crate::rule;
+use crate::time_range::TimeRange;
+
+/// Records news about a payment, and replies with what Begin would answer now.
+///
+/// News for an unknown invoice is kept for its first Begin. Refuses all news for an invoice that
+/// workers charge. `day` is set if the provider shows only a day.
+pub(crate) fn report_payment(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    news: &ReportPayment,
+    day: Option<TimeRange>,
+) -> Result<Reply, Rejection> {
+    invoice.check_not_for_workers()?;
+    let is_by_gate = |attempt: &Attempt| attempt.terms.is_some() && attempt.own().is_none();
+    if !invoice.has_own_charges() && invoice.slot.attempts().iter().any(is_by_gate) {
+        let bound = "that of an invoice which no worker has charged";
+        return Err(invalid("invoice_id", bound));
+    }
+    let is_success = matches!(news.status, PaymentStatus::Succeeded { .. });
+    let is_early = invoice.submission.is_none();
+    if is_early && !is_success && !cx.has(Addition::LaterNews) {
+        return Err(not_found(&invoice.id));
+    }
+    let waits = is_early && cx.has(Addition::LaterNews);
+    match waits.then(|| named_attempt(cx, invoice, news)) {
+        // The success of an attempt that a restore has lost is money to show at once.
+        Some(named) if named.is_none() || !is_success => {
+            keep_early_news(cx, invoice, news, day, named)?;
+        }
+        Some(_) | None => record_news(cx, invoice, news, day)?,
+    }
+    Ok(own_reply(cx, invoice))
+}
+
+/// Records the news. If that is about money that has gone back, and the ledger cannot record it,
+/// lists the invoice instead: each repeat of the webhook would fail alike.
+fn record_news(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    news: &ReportPayment,
+    day: Option<TimeRange>,
+) -> Result<(), Rejection> {
+    let Err(why) = try_news(cx, invoice, news, day) else {
+        return Ok(());
+    };
+    let unrecorded = UnrecordedNews {
+        payment: news.payment.clone(),
+        status: news.status.clone(),
+        dated: day.or(news.at.map(TimeRange::at)),
+        is_checked: false,
+    };
+    if unrecorded.id().is_none() || !cx.has(Addition::LaterNews) {
+        return Err(why);
+    }
+    if rule!(UnrecordedNewsIsListed) {
+        note_unrecorded_news(cx, invoice, unrecorded, &why);
+    }
+    Ok(())
+}
+
+fn try_news(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    news: &ReportPayment,
+    day: Option<TimeRange>,
+) -> Result<(), Rejection> {
+    let payment = &invoice.first_id_of(&news.payment).clone();
+    let named = named_attempt(cx, invoice, news);
+    let is_own = |number: &AttemptNumber| invoice.attempt(*number).and_then(Attempt::own).is_some();
+    let mut attempt = invoice.attempt_of(payment).or(named.filter(is_own));
+    if !rule!(NewsNamesItsPayment) {
+        attempt = invoice
+            .unresolved_attempt()
+            .map(|newest| newest.number)
+            .or(attempt);
+    }
+    let report = Report {
+        payment,
+        attempt,
+        source: if news.is_checked {
+            Source::Person
+        } else {
+            Source::News
+        },
+        // A date far ahead is a mistake, and would make all further news look late.
+        at: news.at.filter(|at| *at <= cx.wall_latest().plus(DAY_MS)),
+        day,
+        is_implied: false,
+        is_foreign: news.reference.is_some() && named.is_none() && attempt.is_none(),
+    };
+    // The news may be about a payment that was reported without its id, or about another one.
+    let is_new = attempt.is_none() && !invoice.has_charge(&invoice.entry_of(payment));
+    let unnamed = invoice
+        .slot
+        .attempts()
+        .iter()
+        .filter(|_| is_new && !matches!(news.status, PaymentStatus::Pending { .. }))
+        .find_map(|attempt| invoice.unnamed_payment_of(Some(attempt.number)));
+    let next_record = cx.audit.last_index() + 1;
+    cx.act.day = report.at.filter(|_| day.is_some()).map(Day::of);
+    record_status(cx, invoice, report, &news.status)?;
+    // After a second presentation, a success may have the date of either.
+    let is_first = invoice
+        .tracked(payment)
+        .is_none_or(|known| known.repeats == 0);
+    if is_first && matches!(news.status, PaymentStatus::Succeeded { .. }) {
+        let entry = invoice.entry_of(payment);
+        replace_assumed_date(cx, invoice, &entry, &report);
+    }
+    // News may come before the invoice's first Begin.
+    if is_new && !invoice.has_own_charges() && invoice.has_charge(payment) {
+        invoice.give_to_application();
+        note_unchecked_from(cx, next_record);
+    }
+    if let Some(entry) = unnamed {
+        question_payment(cx, invoice, entry, Doubt::MayHaveOtherId);
+    }
+    if let Some(evidence) = news.evidence.as_ref().filter(|_| news.is_checked) {
+        audit_check(cx, invoice, news, evidence, attempt);
+    }
+    // A restore has lost this attempt, and the provider knows its key.
+    if let Some(number) = named.filter(|number| number.get() > invoice.slot.number_last()) {
+        invoice.change().slot.use_up_number(number);
+    }
+    Ok(())
+}
+
+/// Audits where a person has seen the payment's status. Older workers cannot read a new kind of
+/// record, so that of a pending payment has only words.
+fn audit_check(
+    cx: &mut Context,
+    invoice: &Invoice,
+    news: &ReportPayment,
+    evidence: &Evidence,
+    attempt: Option<AttemptNumber>,
+) {
+    let evidence = evidence.clone();
+    let what = match news.status {
+        PaymentStatus::Succeeded { amount, currency } => AuditEvent::Resolved {
+            verdict: Resolution::Charged(Charged {
+                reference: news.payment.clone(),
+                amount,
+                currency,
+            }),
+            evidence,
+        },
+        PaymentStatus::Failed(_) => AuditEvent::Resolved {
+            verdict: Resolution::NotCharged,
+            evidence,
+        },
+        PaymentStatus::Pending { .. } => {
+            let payment = &news.payment;
+            let words = format!("a person saw payment {payment} still running: \"{evidence}\"");
+            return cx.audit_decision(&invoice.id, &words);
+        }
+        // The journal's entry for a return or a refund shows who has reported it.
+        PaymentStatus::Returned(_) | PaymentStatus::Refunded(_) | PaymentStatus::Reversed(_) => {
+            return;
+        }
+    };
+    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, attempt);
+}
+
+/// Returns the number of the attempt whose reference or key the news has. It may be one that the
+/// invoice has dropped, or that a restore has lost.
+fn named_attempt(cx: &Context, invoice: &Invoice, news: &ReportPayment) -> Option<AttemptNumber> {
+    let text = news.reference.as_ref()?;
+    let last = u64::from(invoice.slot.number_last());
+    let earlier = (last.saturating_sub(REFERENCES_TRIED)..=last).rev();
+    let key = IdempotencyKey::parse(text.as_str()).ok();
+    earlier
+        .chain(last + 1..=last + REFERENCES_TRIED)
+        .filter_map(|number| AttemptNumber::new(number).ok())
+        .find(|number| {
+            let own = own_key(cx, invoice, *number);
+            match &key {
+                Some(key) => *key == own,
+                None => own.reference().eq_ignore_ascii_case(text.as_str()),
+            }
+        })
+}
+
+/// Puts the invoice into REVIEW, because another invoice has a payment with the same id. Changes
+/// nothing if it has asked before, or the payment no longer counts.
+pub(crate) fn question_shared_id(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    question: &QuestionPayment,
+) -> Result<Reply, Rejection> {
+    let id = &question.payment;
+    let entry = invoice.entry_of(id);
+    let known = invoice.tracked(id);
+    if invoice.holds(&entry) && known.is_none_or(|payment| payment.other_invoice.is_none()) {
+        let other = &question.other_invoice;
+        let changed = invoice.change();
+        changed.track(id)?.other_invoice = Some(other.clone());
+        let why = format!("invoice {other} has a payment with the same id {id}");
+        changed.notes_mut().reason = Detail::new(&why).ok();
+        question_payment(cx, invoice, entry, Doubt::SharedId);
+    }
+    invoice.status_reply()
+}
+
+/// Records the kept news in its order of arrival, once the debt is stated.
+pub(crate) fn record_early_news(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    if invoice.extension.early_news.is_none() || invoice.submission.is_none() {
+        return;
+    }
+    let kept = invoice.change().extension.early_news.take();
+    for early in kept.iter().flatten().filter(|_| rule!(EarlyNewsCounts)) {
+        // The limit on early news is below those of an invoice, so none of it is refused.
+        let _ = record_news(cx, invoice, &early.news, early.day);
+    }
+}

@@ -1,0 +1,184 @@
+//! Asks a person about an own payment, and ends an attempt with a payment that is in question.
+
+use billing_account::{Line, Question};
+
+use crate::audit::AuditEvent;
+use crate::command::Charged;
+use crate::entry::VoidReason;
+use crate::ids::{AttemptNumber, Evidence, FencingToken, Reference};
+use crate::journal::{Doubt, FactKind};
+use crate::ledger::money::change::change_money;
+use crate::ledger::money::journal::append_fact;
+use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::own_charge::additions::stored_doubt;
+use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::Invoice;
+use crate::rule;
+
+/// Ends the unresolved attempt `number` with a returned payment that news has reported without a
+/// reference, and returns whether it has done so. After a retry it does not, because the attempt
+/// may then have presented that payment again.
+pub(super) fn claim_returned_payment(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    number: AttemptNumber,
+    id: &Reference,
+) -> bool {
+    if !cx.has(Addition::LaterNews) || !invoice.is_unresolved(Some(number)) {
+        return false;
+    }
+    let account = invoice.account();
+    let entry = invoice.entry_of(id);
+    let mut returns = account.book.returns_of(&entry);
+    let is_claimed = invoice.awaits_retry()
+        && returns.any(Line::is_dispute)
+        && !invoice.is_pending(id)
+        && invoice
+            .attempt_of(id)
+            .is_none_or(|made_by| made_by == number);
+    if is_claimed {
+        settle_by_entry(cx, invoice, number, &entry);
+    }
+    is_claimed
+}
+
+impl InvoiceHandle {
+    /// Lets no attempt begin before a retry, because a bank has returned money.
+    pub(super) fn await_retry(&mut self) {
+        if rule!(ReturnWaitsForRetry) {
+            self.change().extension.awaits_retry = Some(());
+        }
+    }
+}
+
+/// Ends the unresolved attempt `number` with a payment that is in question as that of another
+/// attempt, and returns whether it has done so. The question stays.
+///
+/// For example, a look-up of attempt 1 searches by the invoice's id, answers late, and names
+/// the payment of attempt 2. Only attempt 2's holder or a person can put that right. Another
+/// such look-up might find attempt 1's payment while attempt 2 makes a second one.
+pub(crate) fn claim_doubted_payment(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    number: AttemptNumber,
+    id: &Reference,
+) -> bool {
+    let is_claimed = cx.has(Addition::UnnamedPayments)
+        && invoice.is_unresolved(Some(number))
+        && invoice.attempt_of(id).is_some_and(|other| other != number)
+        && invoice.account().question_about(id).is_some();
+    if is_claimed {
+        settle_by_entry(cx, invoice, number, id);
+    }
+    is_claimed
+}
+
+/// Puts the invoice into REVIEW until an operator has answered about this entry, unless the
+/// ledger asks about it already.
+pub(crate) fn question_payment(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    entry: Reference,
+    doubt: Doubt,
+) {
+    if !invoice.account().doubts(&entry) {
+        let doubt = stored_doubt(cx, doubt);
+        change_money(
+            cx,
+            invoice,
+            MoneyChangeCause::Contradiction,
+            |cx, invoice| {
+                append_fact(cx, invoice, FactKind::Doubted { entry, doubt });
+            },
+        );
+    }
+}
+
+impl Invoice {
+    /// Whether the report names another amount or currency than this entry has.
+    pub(super) fn has_other_sum(&self, entry: &Reference, report: &Charged) -> bool {
+        let recorded = self
+            .charges
+            .iter()
+            .find(|charge| charge.reference == *entry);
+        recorded.is_some_and(|recorded| {
+            let currency = recorded.currency.or(self.currency());
+            (report.amount.is_some() && report.amount != recorded.amount)
+                || (report.currency.is_some() && report.currency != currency)
+        })
+    }
+
+    pub(crate) fn is_second_id_in_question(&self, id: &Reference) -> bool {
+        // `struck` is cheap, and is true of every payment that does not count.
+        self.struck(id)
+            && self
+                .account()
+                .book
+                .void_of(id)
+                .is_some_and(|void| void.reason == VoidReason::SecondId)
+    }
+}
+
+/// Ends the unresolved attempt with an entry that was recorded without it, such as `pay_7#2`.
+/// A question about the entry stays.
+pub(super) fn settle_by_entry(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    number: AttemptNumber,
+    entry: &Reference,
+) {
+    let returned = Evidence::new("the bank has returned the payment")
+        .ok()
+        .filter(|_| cx.has(Addition::LaterNews) && invoice.is_returned(entry));
+    change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
+        let changed = invoice.change();
+        changed.slot.settle(number, entry);
+        if let Some(evidence) = &returned {
+            changed.slot.strike(number, entry, evidence);
+        }
+        changed.end_waits(cx.scalars.now);
+        let reference = entry.clone();
+        let what = AuditEvent::Charged { reference };
+        cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, Some(number));
+    });
+}
+
+impl Invoice {
+    /// Whether an excess of own payments may not exist, so an operator must not refund it yet.
+    pub(crate) fn is_own_excess_unsure(&self) -> bool {
+        self.may_count_payment_twice()
+            || self.may_have_guessed_amount()
+            || !self.unrecorded_news().is_empty()
+            || (self.has_one_sum() && self.asks_about_version())
+            || (self.may_be_charged() && self.awaits_payment_for_version())
+    }
+
+    /// Whether an operator must still confirm the amount of a payment that belongs to no attempt.
+    /// For example, attempts have asked for 49 and then for 54, and a return of 49 without a
+    /// reference is the first news of its payment. The ledger guesses that the payment was 54.
+    fn may_have_guessed_amount(&self) -> bool {
+        let account = self.account();
+        self.has_own_charges()
+            && account
+                .asked(Question::OtherSum)
+                .filter_map(|entry| account.book.line(entry))
+                .any(|line| line.is_from_outside())
+    }
+
+    /// Whether two entries may be one own payment, and no operator has answered yet. For example, a
+    /// holder reports a payment without its id, and a webhook names the id without the reference.
+    fn may_count_payment_twice(&self) -> bool {
+        let has_unnamed = self.slot.attempts().iter().any(|attempt| {
+            attempt.own().is_some() && self.unnamed_payment_of(Some(attempt.number)).is_some()
+        });
+        let account = self.account();
+        let may_have_other_id = |entry| {
+            let doubt = account.book.line(entry).and_then(|line| line.doubt);
+            matches!(doubt, Some((Doubt::MayHaveOtherId, _)))
+        };
+        account.questions.iter().any(|(entry, _)| {
+            has_unnamed || may_have_other_id(entry) || self.repeated_payment(entry) != entry
+        })
+    }
+}

@@ -1,0 +1,263 @@
+//! Records that an own payment has succeeded, as news, a look-up or a person reports it.
+
+use super::life_cycle::record_status;
+use super::outcome::record_attempts_payment;
+use super::questions::{question_payment, settle_by_entry};
+use super::second_ids::doubt_twin_of_returned;
+use super::tracked::{Order, Report, Source, succeeded};
+use crate::command::{Charged, OwnPayment, RecordEntry};
+use crate::currency::Currency;
+use crate::entry::EntryKind;
+use crate::ids::{AmountMinor, AttemptNumber};
+use crate::journal::{Doubt, FactKind};
+use crate::ledger::attempt::payments::ReportedAttempt;
+use crate::ledger::money::entries::{record_doubted_money_in, record_outcome};
+use crate::ledger::money::journal::{append_fact, posting_of};
+use crate::ledger::money::second_ids::asks_about_second_id;
+use crate::ledger::own_charge::additions::{doubt_with_guess, stored_doubt};
+use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::payments::repeated_id;
+use crate::ledger::record::state::Invoice;
+use crate::rejection::Rejection;
+use crate::rule;
+
+/// Records the first success of a payment. `doubt`: what its earlier news contradicts.
+pub(super) fn record_success(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    report: Report<'_>,
+    amount: Option<AmountMinor>,
+    currency: Option<Currency>,
+    doubt: Option<Doubt>,
+) -> Result<(), Rejection> {
+    let id = report.payment;
+    let was_pending = invoice.is_pending(id);
+    let payment = OwnPayment {
+        id: Some(id.clone()),
+        amount,
+        currency,
+    };
+    let doubt = doubt
+        .or_else(|| invoice.doubt_about_origin(&report))
+        .map(|doubt| stored_doubt(cx, doubt));
+    match attempt_with_this_outcome(cx, invoice, &report) {
+        Some(number) => {
+            let keyed = ReportedAttempt::resolved(number);
+            record_attempts_payment(cx, invoice, keyed, &payment, report.at, doubt)?;
+        }
+        None => record_unclaimed_payment(cx, invoice, report, &payment, doubt)?,
+    }
+    // A payment that has taken days is most likely a debit, which its bank can return.
+    if was_pending && invoice.has_one_sum() {
+        let payment = invoice.entry_of(id);
+        append_fact(cx, invoice, FactKind::Debit { payment });
+    }
+    invoice.change().end_pending(id, report.at);
+    Ok(())
+}
+
+/// Returns the attempt whose outcome this success is. A payment that has stayed pending after the
+/// end of its attempt is no outcome of it, and so contradicts nothing. Such a payment may still be
+/// a second id of that attempt's named payment.
+fn attempt_with_this_outcome(
+    cx: &Context,
+    invoice: &Invoice,
+    report: &Report<'_>,
+) -> Option<AttemptNumber> {
+    let number = report.attempt?;
+    if !invoice.is_pending(report.payment) || invoice.is_unresolved(Some(number)) {
+        return Some(number);
+    }
+    if invoice.unnamed_payment_of(Some(number)).is_some() {
+        return None;
+    }
+    asks_about_second_id(cx, invoice, number).then_some(number)
+}
+
+/// Records a payment that is the outcome of no attempt, and asks whether it is a known one.
+fn record_unclaimed_payment(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    report: Report<'_>,
+    payment: &OwnPayment,
+    doubt: Option<Doubt>,
+) -> Result<(), Rejection> {
+    let (implied, is_guess) = invoice.amount_asked(report.attempt);
+    let guess = (payment.amount.is_none() && is_guess).then_some(Doubt::OtherSum);
+    let doubt = doubt_with_guess(cx, invoice, implied, guess, doubt);
+    let mut record = RecordEntry::new(&invoice.id, report.payment, EntryKind::Payment);
+    record.amount = payment.amount.or(implied);
+    record.currency = payment.currency;
+    record.at = report.at;
+    let mut posting = posting_of(cx, &record);
+    // A payment from before billingd must not count in the month of its refund.
+    if report.is_implied && !invoice.has_had_own_attempt() && cx.has(Addition::LaterNews) {
+        posting.date = None;
+    }
+    record_doubted_money_in(cx, invoice, posting, None, doubt)?;
+    // This payment may be the one that the attempt's holder has reported without an id, so that
+    // 80 would count as 160.
+    if cx.has(Addition::UnnamedPayments)
+        && let Some(unnamed) = invoice.unnamed_payment_of(report.attempt)
+    {
+        question_payment(cx, invoice, unnamed, Doubt::MayHaveOtherId);
+    }
+    if !report.is_implied {
+        doubt_twin_of_returned(cx, invoice, report.payment, report.at);
+    }
+    Ok(())
+}
+
+/// Takes the success of a payment that counts already. It can bring the payment's attempt, or
+/// contradict its sum.
+pub(super) fn repeat_success(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    report: Report<'_>,
+    amount: Option<AmountMinor>,
+    currency: Option<Currency>,
+) -> Result<(), Rejection> {
+    let id = report.payment;
+    let charged = &Charged {
+        reference: invoice.entry_of(id),
+        amount,
+        currency,
+    };
+    if !invoice.is_pending(id) {
+        if report.at.is_some() {
+            invoice.change().note_date(id, report.at);
+        }
+    } else if !invoice.has_ended_before(id) || invoice.order_of(&report) == Order::Later {
+        // After a failure or a return, an older success is one more late copy of the first.
+        invoice.change().end_pending(id, report.at);
+    }
+    let is_first_entry = charged.reference == *report.payment;
+    if let Some(number) = report.attempt
+        && invoice.is_unresolved(report.attempt)
+    {
+        if is_first_entry {
+            record_outcome(cx, invoice, ReportedAttempt::resolved(number), charged)?;
+        } else {
+            settle_by_entry(cx, invoice, number, &charged.reference);
+        }
+    }
+    if is_first_entry && invoice.has_other_sum(&charged.reference, charged) {
+        question_payment(
+            cx,
+            invoice,
+            charged.reference.clone(),
+            Doubt::OtherReportedSum,
+        );
+    }
+    Ok(())
+}
+
+/// Records a payment again that was returned or struck, by default for what it has lost. A late
+/// webhook and a second presentation look alike, so an operator must confirm it. Only a success
+/// that is dated after a new "pending" needs no question.
+///
+/// For example, the bank returns `pay_7` of 80, and news says that it has succeeded. The invoice
+/// gets the entry `pay_7#2` of 80, and goes to REVIEW.
+pub(super) fn record_success_after_loss(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    report: Report<'_>,
+    lost: AmountMinor,
+    amount: Option<AmountMinor>,
+    currency: Option<Currency>,
+) -> Result<(), Rejection> {
+    let id = report.payment;
+    let order = invoice.order_of(&report);
+    if !rule!(SuccessAfterReturnIsQuestion) {
+        return Ok(());
+    }
+    // A provider's search may show a returned payment as paid.
+    let is_sure = match report.source {
+        Source::Person => true,
+        Source::News => order == Order::Later && invoice.is_pending(id),
+        Source::Holder | Source::LookUp(_) => false,
+    };
+    // The request of a newer attempt may have presented the payment again, for its own amount.
+    let keyed = report
+        .attempt
+        .filter(|_| invoice.is_unresolved(report.attempt))
+        .map(ReportedAttempt::resolved);
+    let has_part = invoice.entries_of(id).any(|entry| invoice.holds(&entry));
+    let amount = match amount {
+        // News names the whole payment, also if the bank has taken only a part.
+        Some(stated) if has_part => Some(stated.min(lost)),
+        None if keyed.is_none() => Some(lost),
+        _ => amount,
+    };
+    let repeats = invoice.change().track(id)?.repeats + 1;
+    let mut record = RecordEntry::new(&invoice.id, &repeated_id(id, repeats), EntryKind::Payment);
+    record.amount = amount;
+    record.currency = currency;
+    record.at = report.at;
+    let doubt = (!is_sure).then_some(stored_doubt(cx, Doubt::SucceededAgain));
+    record_doubted_money_in(cx, invoice, posting_of(cx, &record), keyed, doubt)?;
+    let changed = invoice.change();
+    changed.track(id)?.repeats = repeats;
+    if is_sure {
+        changed.end_pending(id, report.at);
+    }
+    Ok(())
+}
+
+impl Invoice {
+    /// Returns why the reported payment may not belong to this debt.
+    fn doubt_about_origin(&self, report: &Report<'_>) -> Option<Doubt> {
+        if report.is_foreign {
+            return Some(Doubt::ForeignReference);
+        }
+        self.has_former_payer(report.attempt)
+            .then_some(Doubt::FormerPayer)
+    }
+
+    /// Returns the amount of a payment whose news names none, and whether that is a guess. It is the
+    /// amount of the payment's attempt, or else that of all attempts. None: the amount due, which is
+    /// a guess if other money or a credit note has lowered it. With versions, an attempt that a
+    /// restore has lost may have asked for another total.
+    fn amount_asked(&self, attempt: Option<AttemptNumber>) -> (Option<AmountMinor>, bool) {
+        let mut amounts = self
+            .slot
+            .attempts()
+            .iter()
+            .rev()
+            .filter(|own| own.own().is_some() && attempt.is_none_or(|number| own.number == number))
+            .filter_map(|own| self.amount_of_attempt(own));
+        let newest = amounts.next();
+        let total = self.submission.as_ref().map(|debt| debt.amount.get());
+        let due = self.balance().due;
+        let is_lowered = total.is_some_and(|total| total != due);
+        let has_versions = self.extension.version.is_some();
+        let is_guess = match newest {
+            Some(newest) if has_versions && attempt.is_none() && due > 0 && newest.get() != due => {
+                true
+            }
+            Some(newest) => amounts.any(|amount| amount != newest),
+            None => is_lowered || has_versions,
+        };
+        (newest, is_guess)
+    }
+
+    /// Whether a Begin has ever got a permission for the invoice.
+    fn has_had_own_attempt(&self) -> bool {
+        let mut attempts = self.slot.attempts().iter();
+        attempts.any(|attempt| attempt.own().is_some())
+    }
+}
+
+/// Records the payment that news about its return or its refund has named first.
+pub(super) fn record_implied_success(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    report: Report<'_>,
+) -> Result<(), Rejection> {
+    let implied = Report {
+        is_implied: true,
+        ..report
+    };
+    record_status(cx, invoice, implied, &succeeded(None, None))
+}

@@ -1,0 +1,133 @@
+//! Records a holder's word that its attempt has charged the customer.
+
+use billing_leases::Attempt;
+
+use crate::command::{FinishOwnCharge, OwnPayment, RecordEntry};
+use crate::entry::EntryKind;
+use crate::ids::{FencingToken, IdempotencyKey, Reference};
+use crate::ledger::attempt::payments::ReportedAttempt;
+use crate::ledger::money::entries::record_money_in;
+use crate::ledger::money::journal::posting_of;
+use crate::ledger::own_charge::payment::life_cycle::record_status;
+use crate::ledger::own_charge::payment::outcome::record_attempts_payment;
+use crate::ledger::own_charge::payment::questions::claim_doubted_payment;
+use crate::ledger::own_charge::payment::tracked::{Report, Source, succeeded};
+use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::payments::usable_id;
+use crate::ledger::record::state::Invoice;
+use crate::rejection::Rejection;
+
+impl Invoice {
+    /// Returns the own attempt with this key, whether or not it has ended.
+    pub(super) fn own_attempt(&self, key: &IdempotencyKey) -> Result<&Attempt, Rejection> {
+        self.attempt(key.number)
+            .filter(|attempt| attempt.own().is_some())
+            .ok_or_else(|| Rejection::WrongKey {
+                invoice: self.id.clone(),
+                presented: key.clone(),
+            })
+    }
+
+    /// Builds the report of a Finish about this payment. Only the holder of the unresolved attempt
+    /// can take a payment from an earlier one, because its request may have presented it again.
+    pub(super) fn report_of<'a>(
+        &self,
+        finish: &FinishOwnCharge,
+        payment: &'a Reference,
+    ) -> Result<Report<'a>, Rejection> {
+        let attempt = self.own_attempt(&finish.key)?;
+        let is_holder = attempt.was_permitted_to(finish.token);
+        let earlier = self
+            .attempt_of(payment)
+            .filter(|_| !is_holder || !attempt.is_unresolved());
+        let source = if is_holder {
+            Source::Holder
+        } else {
+            Source::News
+        };
+        Ok(Report::new(
+            payment,
+            earlier.or(Some(attempt.number)),
+            source,
+        ))
+    }
+}
+
+/// Records that an own attempt has charged the customer.
+pub(super) fn record_own_payment(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    finish: &FinishOwnCharge,
+    payment: &OwnPayment,
+) -> Result<(), Rejection> {
+    let number = finish.key.number;
+    if is_from_lost_log(cx, invoice, finish) {
+        return record_lost_payment(cx, invoice, finish, payment);
+    }
+    let is_holder = |attempt: &Attempt| attempt.was_permitted_to(finish.token);
+    if let Some(id) = &payment.id
+        && invoice.attempt(number).is_some_and(is_holder)
+    {
+        claim_doubted_payment(cx, invoice, number, id);
+    }
+    if cx.has(Addition::OwnPayments)
+        && let Some(id) = invoice.id_of(number, payment)
+        && let Ok(report) = invoice.report_of(finish, &id)
+        && invoice.has_history(&report)
+    {
+        return record_status(
+            cx,
+            invoice,
+            report,
+            &succeeded(payment.amount, payment.currency),
+        );
+    }
+    let keyed = ReportedAttempt {
+        number,
+        token: finish.token,
+        as_outcome: true,
+    };
+    record_attempts_payment(cx, invoice, keyed, payment, None, None)
+}
+
+/// Whether the sender's permission is older than the attempt with its key. A restore has then
+/// lost the sender's attempt, and the ledger has used the number again.
+fn is_from_lost_log(cx: &Context, invoice: &Invoice, finish: &FinishOwnCharge) -> bool {
+    let attempt = invoice.attempt(finish.key.number);
+    cx.scalars.now < cx.scalars.old_keys_until
+        && finish.token != FencingToken::NONE
+        && attempt.is_some_and(|attempt| finish.token < attempt.first_token())
+}
+
+/// Records a payment that no known attempt has made. Its derived id includes the token, because
+/// the key alone names the other attempt's payment.
+fn record_lost_payment(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    finish: &FinishOwnCharge,
+    payment: &OwnPayment,
+) -> Result<(), Rejection> {
+    let derived = || usable_id(&format!("{}.{}", finish.key, finish.token));
+    let id = payment.id.clone().unwrap_or_else(derived);
+    let mut record = RecordEntry::new(&invoice.id, &id, EntryKind::Payment);
+    record.amount = payment.amount;
+    record.currency = payment.currency;
+    record_money_in(cx, invoice, posting_of(cx, &record), None)?;
+    Ok(())
+}
+
+impl Invoice {
+    /// Whether the payment was pending, has failed or has lost money. A holder's word against a strike
+    /// does not count, because it opens the attempt again: see `reopen.rs`.
+    fn has_history(&self, report: &Report<'_>) -> bool {
+        let is_lost = self.loss_of(report.payment).is_some();
+        let is_against_strike = || {
+            let entry = self.entry_of(report.payment);
+            report.source == Source::Holder && self.account().book.is_void(&entry)
+        };
+        self.tracked(report.payment).is_some()
+            || (is_lost && !is_against_strike())
+            || self.is_second_id_in_question(report.payment)
+    }
+}

@@ -1,0 +1,200 @@
+//! States the debt of a Begin, or compares it with the recorded one.
+
+use super::refusals::{check_own_lease, note_answer_to_begin, refuse_begin};
+use super::request::Begin;
+use crate::command::StateDebt;
+use crate::debt::Owner;
+use crate::ids::{FencingToken, Priority};
+use crate::ledger::money::debts::state_debt;
+use crate::ledger::own_charge::state::{own_refusal, own_state};
+use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::debt::submission_of;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Invoice, Phase};
+use crate::own_charge::{OwnChargeState, OwnDebt};
+use crate::rejection::{Rejection, invalid};
+use crate::reply::Reply;
+use crate::rule;
+
+/// Returns an earlier release's advice for a Begin with another debt, if it differs from today's.
+/// No version corrects a paid invoice in release 7, or any invoice in release 6.
+fn former_way_to_correct(cx: &Context, invoice: &Invoice, field: &str) -> Option<&'static str> {
+    match invoice.phase {
+        Phase::Paid if !cx.has(Addition::OneSum) => {
+            Some("It is paid, so charge only a further debt, under an id of its own")
+        }
+        Phase::Ready | Phase::Failed | Phase::Review(_) if !cx.has(Addition::OwnPayments) => {
+            Some(way_without_version(field))
+        }
+        _ => None,
+    }
+}
+
+/// Refuses a Begin with another debt in release 6, whose refusal lacks the invoice's state.
+fn refuse_without_state(cx: &Context, field: &'static str, bound: &str) -> Result<(), Rejection> {
+    if cx.has(Addition::OwnPayments) {
+        Ok(())
+    } else {
+        Err(invalid(field, bound.to_owned()))
+    }
+}
+
+/// States the debt if it is new, or else compares it with the recorded one. Returns the reply if
+/// the caller's version is outdated, or its debt is another one.
+///
+/// Refuses an invoice that workers charge. A Begin that would change the debt must pass
+/// [`check_own_lease`] first.
+pub(crate) fn take_debt(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    begin: &Begin<'_>,
+) -> Result<Option<Reply>, Rejection> {
+    invoice.check_not_for_workers()?;
+    match invoice.standing_of(begin) {
+        Standing::Current => {}
+        Standing::New => {
+            check_own_lease(cx, invoice, begin)?;
+            state_own_debt(cx, invoice, begin)?;
+        }
+        Standing::Higher => check_own_lease(cx, invoice, begin)?,
+        Standing::Outdated(highest) => {
+            let state = outdated_state(cx, invoice, highest);
+            return Ok(Some(refuse_begin(cx, invoice, begin, state)));
+        }
+        Standing::Other(expected) => {
+            let state = other_debt_state(cx, invoice, &expected, &begin.debt)?;
+            note_answer_to_begin(cx, invoice, begin, Some(&state));
+            return Ok(Some(Reply::OwnChargeState(Box::new(state))));
+        }
+    }
+    Ok(None)
+}
+
+/// Creates the invoice for its application. Money that has waited for the debt counts at once.
+fn state_own_debt(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    begin: &Begin<'_>,
+) -> Result<(), Rejection> {
+    let submit = submission_of(begin.invoice, &begin.debt, Priority::default());
+    state_debt(cx, invoice, &StateDebt::new(submit, Owner::Api))?;
+    invoice.change().extension.own_charges = Some(());
+    Ok(())
+}
+
+/// Returns why a caller with a lower version than `version` gets no permission. A payment or an
+/// open attempt says more than the version does.
+fn outdated_state(cx: &Context, invoice: &Invoice, version: u64) -> OwnChargeState {
+    match own_refusal(cx, invoice, FencingToken::NONE, false) {
+        Some(
+            state @ (OwnChargeState::Paid { .. }
+            | OwnChargeState::Cancelled
+            | OwnChargeState::Pending { .. }
+            | OwnChargeState::OutcomeUnknown { .. }),
+        ) => state,
+        _ => OwnChargeState::Outdated { version },
+    }
+}
+
+/// Returns the refusal of a Begin whose debt differs from `expected`, with the way to correct it.
+/// It has the invoice's state, so that the error hides no payment and no key.
+fn other_debt_state(
+    cx: &Context,
+    invoice: &Invoice,
+    expected: &OwnDebt,
+    stated: &OwnDebt,
+) -> Result<OwnChargeState, Rejection> {
+    let (field, recorded) = if expected.total != stated.total {
+        ("total_minor", expected.total.to_string())
+    } else if expected.currency != stated.currency {
+        ("currency", expected.currency.to_string())
+    } else {
+        ("customer_id", expected.customer.to_string())
+    };
+    let way =
+        former_way_to_correct(cx, invoice, field).unwrap_or_else(|| way_to_correct(invoice, field));
+    let mut bound = format!("{recorded}, as recorded for invoice {}. {way}", invoice.id);
+    refuse_without_state(cx, field, &bound)?;
+    let state = own_state(cx, invoice, false);
+    match &state {
+        OwnChargeState::Paid {
+            payment: Some(payment),
+        } => bound += &format!(". Its payment is {payment}"),
+        OwnChargeState::Pending { .. } | OwnChargeState::OutcomeUnknown { .. } => {
+            bound += &format!(". Note that {state}");
+        }
+        _ => {}
+    }
+    Ok(OwnChargeState::OtherDebt {
+        why: invalid(field, bound),
+        state: Box::new(invoice.with_total(state)),
+    })
+}
+
+/// Tells the caller of a refused Begin how to correct this field of the debt.
+fn way_to_correct(invoice: &Invoice, field: &str) -> &'static str {
+    match invoice.phase {
+        Phase::Paid => "It is paid. If the invoice has changed, state a higher version",
+        Phase::Cancelled => "It is cancelled",
+        _ if invoice.has_own_charges() => {
+            "If the invoice has changed, state a higher version, or correct it under the same id \
+             with `billingctl invoice submit --correct-attempted`"
+        }
+        Phase::Ready | Phase::Failed | Phase::Review(_) => way_without_version(field),
+    }
+}
+
+/// As [`way_to_correct`], for an unsettled invoice that no version corrects.
+fn way_without_version(field: &str) -> &'static str {
+    if field == "customer_id" {
+        "If another customer owes it, correct it under the same id with StateDebts"
+    } else {
+        "If the invoice has changed, correct it under the same id with `billingctl invoice submit \
+         --correct-attempted` or StateDebts"
+    }
+}
+
+/// How the debt of a Begin stands to the invoice.
+pub(crate) enum Standing {
+    /// The invoice has no debt yet.
+    New,
+    /// It is the debt of the highest version, or the recorded one.
+    Current,
+    /// Its version is the highest so far.
+    Higher,
+    /// A Begin has stated this higher version.
+    Outdated(u64),
+    /// It should be this debt.
+    Other(OwnDebt),
+}
+
+impl Invoice {
+    /// Compares a Begin with the recorded debt. Only an invoice of the application is corrected,
+    /// because another system may use the same id for another debt.
+    fn standing_of(&self, begin: &Begin<'_>) -> Standing {
+        let Some(recorded) = self.debt() else {
+            return Standing::New;
+        };
+        let highest = self.highest_version();
+        let expected = match (begin.caller.version, highest) {
+            (Some(version), Some(highest))
+                if version < highest && rule!(LowerVersionIsOutdated) =>
+            {
+                return Standing::Outdated(highest);
+            }
+            (Some(version), _) if Some(version) != highest => {
+                if self.has_own_charges() || begin.debt == recorded {
+                    return Standing::Higher;
+                }
+                recorded
+            }
+            (Some(_), _) => self.next_debt().cloned().unwrap_or(recorded),
+            (None, _) => recorded,
+        };
+        if begin.debt == expected {
+            Standing::Current
+        } else {
+            Standing::Other(expected)
+        }
+    }
+}

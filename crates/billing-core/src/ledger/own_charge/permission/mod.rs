@@ -1,0 +1,16 @@
+//! Gives an application the permission to send one request, and takes the outcome.
+//!
+//! - `request.rs` is a Begin as one value. `apply/own_charge.rs` passes it through `debt.rs`, which
+//!   compares its debt, and `begin.rs`, which permits it. `refusals.rs` builds their replies.
+//! - `unsent.rs` sends the key of a request again that was not sent.
+//! - `finish.rs` records the holder's outcome, and `charged.rs` its payment.
+//! - `look_up.rs` asks for a look-up, and decides what its answer proves.
+
+pub(crate) mod begin;
+mod charged;
+pub(crate) mod debt;
+pub(crate) mod finish;
+pub(crate) mod look_up;
+mod refusals;
+pub(crate) mod request;
+mod unsent;

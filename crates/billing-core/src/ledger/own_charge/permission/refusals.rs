@@ -1,0 +1,136 @@
+//! Checks the lease of a Begin, and builds its reply. Each Begin counts as a call of the application, so
+//! that a person is told if the refusals last.
+
+use super::request::Begin;
+use crate::command::OwnLease;
+use crate::ids::RequestId;
+use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::own_charge::{BeginRefusal, OwnChargeState, OwnPermission, RefusedBegins};
+use crate::rejection::{Rejection, invalid};
+use crate::reply::Reply;
+use crate::rule;
+
+/// An invoice keeps the time of its last call to within this, so that polling changes no record.
+const CALL_PRECISION_MS: u64 = 3_600_000;
+
+/// Notes a Begin as a call of the application. `refusal` is None if it has got a permission.
+pub(super) fn note_answer_to_begin(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    begin: &Begin<'_>,
+    refusal: Option<&OwnChargeState>,
+) {
+    if !cx.has(Addition::RefusedBegins) {
+        return;
+    }
+    let wall = cx.wall_earliest();
+    cx.extension.last_begin_at = Some(wall);
+    if !invoice.is_open_debt() {
+        return;
+    }
+    // Another instance may hold the lease only to be refused too.
+    let is_held = matches!(refusal, Some(OwnChargeState::Held { .. }));
+    let cause = refusal.and_then(|state| lasting_cause(begin, state));
+    let before = invoice.refused_begins();
+    let refused = cause.map(|cause| RefusedBegins {
+        cause,
+        since: before.map_or(wall, |before| before.since.min(wall)),
+        is_repeated: before.is_some(),
+    });
+    if !is_held && refused.as_ref() != invoice.extension.refused_begins.as_deref() {
+        invoice.change().extension.refused_begins = refused.map(Box::new);
+    }
+    let called_at = invoice.extension.called_at.unwrap_or_default();
+    if called_at.ms_until(wall) >= CALL_PRECISION_MS {
+        invoice.change().extension.called_at = Some(wall);
+    }
+}
+
+/// Returns the cause of a refusal. None: time ends that refusal, or another rule lists the
+/// invoice for it.
+fn lasting_cause(begin: &Begin<'_>, state: &OwnChargeState) -> Option<BeginRefusal> {
+    match state {
+        OwnChargeState::OtherAmount { .. } => Some(BeginRefusal::OtherAmount(begin.amount)),
+        OwnChargeState::Outdated { version: highest } => Some(BeginRefusal::Outdated {
+            version: begin.caller.version?,
+            highest: *highest,
+        }),
+        OwnChargeState::OtherDebt { .. } => Some(BeginRefusal::OtherDebt(begin.debt.clone())),
+        OwnChargeState::Paused(_) | OwnChargeState::Withheld { .. } => Some(BeginRefusal::Paused),
+        OwnChargeState::WithTotal { .. }
+        | OwnChargeState::WithNextCall { .. }
+        | OwnChargeState::Paid { .. }
+        | OwnChargeState::Held { .. }
+        | OwnChargeState::NotBefore { .. }
+        | OwnChargeState::OutcomeUnknown { .. }
+        | OwnChargeState::NeedsPerson { .. }
+        | OwnChargeState::Cancelled
+        | OwnChargeState::Pending { .. }
+        | OwnChargeState::LookUp { .. } => None,
+    }
+}
+
+/// Refuses a token that does not hold the lease, and a request that cannot get a new lease.
+///
+/// A request id is good for one answer. A delayed copy of a Begin would otherwise open an
+/// attempt that no client waits for.
+pub(super) fn check_own_lease(
+    cx: &Context,
+    invoice: &InvoiceHandle,
+    begin: &Begin<'_>,
+) -> Result<(), Rejection> {
+    let session = begin.request.session();
+    let is_used_up = cx.sessions.has_ended(session);
+    let lease_ended = || Rejection::LeaseEnded {
+        invoice: invoice.id.clone(),
+        token: begin.token(),
+    };
+    let not_random = || invalid("request_id", "drawn at random for each Begin");
+    match begin.lease {
+        OwnLease::Held(_) if invoice.is_blank() => Err(lease_ended()),
+        OwnLease::Held(token) => {
+            invoice.check_token(*token)?;
+            if is_used_up && cx.has(Addition::OwnPayments) {
+                return Err(not_random());
+            }
+            Ok(())
+        }
+        OwnLease::New { .. } if is_used_up => Err(lease_ended()),
+        OwnLease::New { .. } if cx.sessions.is_open(session) => Err(not_random()),
+        OwnLease::New { ttl, .. } => {
+            cx.lease_settings().check_ttl(*ttl)?;
+            cx.lease_settings().check_session_bound(&cx.sessions)
+        }
+    }
+}
+
+/// Replies with a refusal, and uses up the request id.
+pub(super) fn refuse_begin(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    begin: &Begin<'_>,
+    state: OwnChargeState,
+) -> Reply {
+    use_up_request(cx, begin.request);
+    note_answer_to_begin(cx, invoice, begin, Some(&state));
+    invoice.reply_with(state)
+}
+
+pub(super) fn grant_begin(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    begin: &Begin<'_>,
+    permission: OwnPermission,
+) -> Reply {
+    note_answer_to_begin(cx, invoice, begin, None);
+    Reply::Permitted(Box::new(permission))
+}
+
+/// Keeps a late copy of this Begin from opening an attempt that no client waits for. A request
+/// that holds a lease is used up when that lease ends.
+pub(super) fn use_up_request(cx: &mut Context, request: RequestId) {
+    if cx.has(Addition::OwnPayments) && rule!(RefusalUsesUpRequest) {
+        cx.sessions.use_up(request.session(), cx.scalars.now);
+    }
+}

@@ -1,0 +1,164 @@
+//! Answers an application's reads of its invoice, and the leader's questions about own charges.
+
+use std::borrow::Cow;
+
+use billing_leases::Attempt;
+
+use crate::collection::UnpaidCause;
+use crate::command::BeginOwnCharge;
+use crate::entry::EntryKind;
+use crate::event_view::EventInvoiceView;
+use crate::ids::{IdempotencyKey, InvoiceId, Reference, WallTime};
+use crate::journal::FactKind;
+use crate::ledger::Ledger;
+use crate::ledger::own_charge::invoice::changes::own_invoice_of;
+use crate::ledger::own_charge::state::own_refusal;
+use crate::ledger::record::state::Invoice;
+use crate::ledger::tables::listing::SearchKey;
+use crate::ledger::tables::packed::unpack;
+use crate::own_invoice::OwnInvoiceView;
+use crate::payment_check::{HeldPayment, UncheckedPayments};
+use crate::providers::Candidate;
+use crate::rejection::Rejection;
+
+impl Ledger {
+    /// Returns when an application has last called Begin, for any invoice.
+    #[must_use]
+    pub fn last_begin_at(&self) -> Option<WallTime> {
+        self.cx.extension.last_begin_at
+    }
+
+    /// Refuses an invoice in memory that workers charge, or may charge.
+    pub fn check_not_of_workers(&self, id: &InvoiceId) -> Result<(), Rejection> {
+        let known = self.invoices.peek(id);
+        known.map_or(Ok(()), |invoice| invoice.check_is_own())
+    }
+
+    /// Returns what an application sees of its invoice. `archived` is its record, if it has left the
+    /// memory. Refuses an unknown invoice, and one that workers may charge.
+    pub fn own_invoice(
+        &self,
+        id: &InvoiceId,
+        archived: Option<&[u8]>,
+    ) -> Result<OwnInvoiceView, Rejection> {
+        let archived = archived.and_then(unpack).map(Cow::Owned);
+        let known = archived.or_else(|| self.invoices.peek(id));
+        let Some(invoice) =
+            known.filter(|invoice| !invoice.is_lease_only() || invoice.has_own_charges())
+        else {
+            let invoice = id.clone();
+            return Err(Rejection::NotFound { invoice });
+        };
+        invoice.check_is_own()?;
+        Ok(own_invoice_of(
+            &self.cx,
+            &invoice,
+            self.sum_to_refund(&invoice),
+        ))
+    }
+
+    /// Returns what an event shows of the invoice, or None if the id is no invoice. `archived` is
+    /// its record, if it has left the memory.
+    #[must_use]
+    pub fn event_invoice(
+        &self,
+        id: &InvoiceId,
+        archived: Option<&[u8]>,
+    ) -> Option<EventInvoiceView> {
+        let archived = archived.and_then(unpack).map(Cow::Owned);
+        let invoice = archived.or_else(|| self.invoices.peek(id))?;
+        let is_invoice = !invoice.is_lease_only() || invoice.has_own_charges();
+        is_invoice.then(|| invoice.event_view(self.sum_to_refund(&invoice)))
+    }
+
+    /// Tells the leader whether this Begin can be a probe. None: it would open no attempt. A wrong
+    /// forecast only delays the probe.
+    #[must_use]
+    pub fn probe_candidate(&self, begin: &BeginOwnCharge) -> Option<Candidate> {
+        let known = self.invoice(&begin.invoice);
+        let Some(invoice) = known.filter(|invoice| invoice.submission.is_some()) else {
+            let is_new = self.archived_number(&begin.invoice).is_none();
+            return is_new.then_some(Candidate::Fresh);
+        };
+        if own_refusal(&self.cx, invoice, begin.token(), false).is_some()
+            || invoice.balance().due != begin.amount.get()
+        {
+            return None;
+        }
+        let was_unknown = |attempt: &Attempt| attempt.own().is_some_and(|own| own.was_unknown);
+        // An invoice without a card is never sent, so it would use up each probe too.
+        let cause = invoice.extension.unpaid.map(|unpaid| unpaid.cause);
+        let is_troubled = cause == Some(UnpaidCause::Temporary)
+            || invoice.slot.attempts().iter().any(was_unknown);
+        Some(if is_troubled {
+            Candidate::Troubled
+        } else {
+            Candidate::Fresh
+        })
+    }
+
+    /// Returns the audit records that a new leader must search for own payments, if there are any.
+    #[must_use]
+    pub fn unchecked_payments(&self) -> Option<UncheckedPayments> {
+        self.cx.extension.unchecked_payments
+    }
+
+    /// Returns the invoices in memory that have money under this id, in order, from the first one
+    /// above `after`. The money may also be a transfer or a share. No rule may call this, because
+    /// these keys change only at the end of a log entry.
+    pub fn invoices_with_payment<'a>(
+        &'a self,
+        id: &Reference,
+        after: Option<&'a InvoiceId>,
+    ) -> impl Iterator<Item = &'a InvoiceId> + use<'a> {
+        let key = SearchKey::Reference(id.clone());
+        self.index.listings.ids_with(&key, after)
+    }
+
+    /// Returns the payments of an invoice, or None if it is unknown or archived.
+    #[must_use]
+    pub fn held_payments(&self, id: &InvoiceId) -> Option<Vec<HeldPayment>> {
+        Some(self.invoices.peek(id)?.held_payments())
+    }
+}
+
+impl HeldPayment {
+    /// Returns the payments of an archived invoice, or None if the bytes are no archived record.
+    #[must_use]
+    pub fn in_record(record: &[u8]) -> Option<Vec<Self>> {
+        unpack(record).as_ref().map(Invoice::held_payments)
+    }
+}
+
+impl Invoice {
+    /// Returns the payments that count and have an id of the provider. Transfers and the shares of a
+    /// split are left out, because several invoices may have their ids.
+    fn held_payments(&self) -> Vec<HeldPayment> {
+        let mut held: Vec<HeldPayment> = Vec::new();
+        for fact in self.journal().iter() {
+            let FactKind::Entry(posting) = &fact.kind else {
+                continue;
+            };
+            let id = self.provider_id_of(&posting.id);
+            let is_derived =
+                IdempotencyKey::parse(id.as_str()).is_ok_and(|key| key.invoice == self.id);
+            if posting.kind == EntryKind::Payment
+                && posting.share_of.is_none()
+                && self.holds(&posting.id)
+                && !is_derived
+                && held.iter().all(|known| known.id != *id)
+            {
+                let tracked = self.tracked(id);
+                held.push(HeldPayment {
+                    invoice: self.id.clone(),
+                    id: id.clone(),
+                    has_own_charges: self.has_own_charges(),
+                    was_asked: tracked.is_some_and(|payment| payment.other_invoice.is_some()),
+                    recorded_at: fact.recorded_at,
+                    sequence: self.submission.as_ref().map_or(0, |debt| debt.sequence),
+                });
+            }
+        }
+        held
+    }
+}

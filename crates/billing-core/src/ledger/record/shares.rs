@@ -1,0 +1,26 @@
+//! Reads and changes an invoice's part in shared payments.
+
+use super::state::Invoice;
+use crate::debt::Sharing;
+use crate::ids::{InvoiceId, Reference};
+
+/// The invoice on which a payment is recorded, and the payment's id.
+pub(crate) type RecordedPayment = (InvoiceId, Reference);
+
+impl Invoice {
+    /// Returns the first payment that an operator must split before this invoice is charged: the
+    /// invoice on which it is recorded, and its id.
+    pub(crate) fn share_question(&self) -> Option<&RecordedPayment> {
+        self.extension.sharing.as_ref()?.questions.first()
+    }
+
+    /// Changes the invoice's [`Sharing`], and removes it if it is then empty. An empty one would
+    /// keep the invoice out of the archive.
+    pub(crate) fn change_sharing(&mut self, change: impl FnOnce(&mut Sharing)) {
+        let sharing = self.extension.sharing.get_or_insert_default();
+        change(sharing);
+        self.extension
+            .sharing
+            .take_if(|sharing| **sharing == Sharing::default());
+    }
+}

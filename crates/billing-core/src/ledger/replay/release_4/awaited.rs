@@ -1,0 +1,145 @@
+//! Keeps the entries, holds and cancellations that arrive before their invoice is submitted. The
+//! ledger draws no conclusion from them until an owner states the debt, which says how much is
+//! owed.
+//!
+//! Such an entry is *early*. A *hold* is a postponement with a typed reason. [`Awaited`] names the
+//! owner and the customer that the debt is expected to have. A [`Question`] is the reason why an
+//! operator must review an entry.
+
+use super::entries::{record_entry_v4, record_kind_v4};
+use super::rebalance::change_money_v4;
+use crate::command::{HoldInvoice, RecordEntry};
+use crate::debt::Awaited;
+use crate::ledger::Ledger;
+use crate::ledger::money::entries::check_entry;
+use crate::ledger::money::older::status::MoneyChangeCauseV4;
+use crate::ledger::record::context::Context;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::Invoice;
+use crate::ledger::worker::corrections::postpone_invoice;
+use crate::legacy_entry::{Entry, Question};
+use crate::rejection::{Rejection, invalid};
+use crate::reply::Reply;
+use crate::rule;
+
+/// Records an entry that may arrive before its invoice. If the debt is not stated yet, the
+/// entry waits for it. For example, the customer transfers 30 before the application states 80.
+/// Then 50 is due.
+///
+/// The entry is marked for review if it expects another owner or customer than the earlier
+/// ones. Refunds, disputes and the entries of a stated debt go to `record_entry_v4`.
+pub(super) fn record_early_v4(
+    ledger: &mut Ledger,
+    record: &RecordEntry,
+    awaited: &Awaited,
+) -> Result<Reply, Rejection> {
+    let known = ledger.invoice(&record.invoice);
+    if known.is_some_and(|invoice| invoice.submission.is_some())
+        || record.kind.payment().is_some()
+        || !rule!(MoneyWaitsForDebt)
+    {
+        return record_entry_v4(ledger, record);
+    }
+    check_entry(&ledger.cx, ledger.invoice(&record.invoice), record)?;
+    ledger.on_invoice_or_new(&record.invoice, record, |cx, invoice, record| {
+        let before = invoice.extension.awaited.clone();
+        invoice.change().await_debt_v4(awaited);
+        if let Err(refused) = record_kind_v4(cx, invoice, record) {
+            invoice.change().extension.awaited = before;
+            return Err(refused);
+        }
+        let fits = before.is_none_or(|before| before.fits(awaited));
+        change_money_v4(cx, invoice, MoneyChangeCauseV4::Other, |_, invoice| {
+            let is_cancelled = invoice.is_given_up_v4();
+            let entries = invoice.change().entries_mut_v4().iter_mut();
+            for entry in entries.filter(|entry| entry.id == record.id && !is_cancelled) {
+                // A webhook may have reported the payment first, as an unexpected one.
+                entry.question = (!fits).then_some(Question::OtherDebt);
+            }
+        });
+        invoice.status_reply()
+    })
+}
+
+/// Postpones an invoice like `postpone`, which ends the holder's lease, and stores a typed
+/// reason. If the debt is not stated yet, notes which owner and customer it is expected to
+/// have.
+pub(super) fn hold_v4(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    hold: &HoldInvoice,
+) -> Result<Reply, Rejection> {
+    postpone_invoice(cx, invoice, &hold.postpone)?;
+    let changed = invoice.change();
+    changed.extension.stop_reason = Some(hold.stop_reason);
+    changed.await_debt_v4(&hold.awaited);
+    invoice.status_reply()
+}
+
+/// Ends the invoice's wait for its debt, which has just been stated. If entries have arrived
+/// before, the balance decides the status. Does nothing if the invoice did not wait.
+pub(super) fn admit_early_entries_v4(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    match (
+        invoice.extension.awaited.is_some(),
+        invoice.has_entries_v4(),
+    ) {
+        (true, true) => change_money_v4(cx, invoice, MoneyChangeCauseV4::Answer, |_, _| {}),
+        (true, false) => invoice.change().extension.awaited = None,
+        (false, _) => {}
+    }
+}
+
+/// Counts an early entry that is in review, because an operator says that it belongs to this
+/// debt. A transfer of 30 then leaves 50 of 80 due. Refused unless the debt is stated, and the
+/// entry has an amount in its currency.
+pub(super) fn confirm_early_entry_v4(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    entry: &Entry,
+) -> Result<(), Rejection> {
+    let currency = invoice
+        .submission
+        .as_ref()
+        .map(|submission| submission.currency);
+    if currency.is_none() || entry.amount.is_none() || entry.currency.or(currency) != currency {
+        let bound = "that of an entry with an amount in the currency of a stated debt";
+        return Err(invalid("reference", bound));
+    }
+    change_money_v4(cx, invoice, MoneyChangeCauseV4::Answer, |_, invoice| {
+        let changed = invoice.change();
+        for known in changed.entries_mut_v4().iter_mut() {
+            known.question.take_if(|_| known.id == entry.id);
+        }
+        if entry.own {
+            changed.open_gap_v4();
+        }
+    });
+    Ok(())
+}
+
+impl Invoice {
+    /// Notes which owner and customer the debt is expected to have, unless it is stated already.
+    /// The first value of each stays.
+    pub(super) fn await_debt_v4(&mut self, awaited: &Awaited) {
+        if self.submission.is_none() {
+            let known = self.extension.awaited.get_or_insert_default();
+            known.owner = known.owner.or(awaited.owner);
+            if known.customer.is_none() {
+                known.customer.clone_from(&awaited.customer);
+                known
+                    .provider_customer
+                    .clone_from(&awaited.provider_customer);
+            }
+        }
+    }
+
+    /// Ends the review of our payments above the debt, because the owner has repeated the debt on
+    /// purpose. An excess is then to be refunded.
+    pub(super) fn confirm_debt_v4(&mut self) {
+        for entry in self.entries_mut_v4() {
+            entry
+                .question
+                .take_if(|question| *question == Question::AboveDebt);
+        }
+    }
+}

@@ -1,0 +1,468 @@
+//! The commands of releases 3 and 4 that cancel, requeue, request or settle an invoice, where they
+//! touch its money.
+
+use super::awaited::confirm_early_entry_v4;
+use super::debts::{apply_statement_v4, state_debt_v4};
+use super::entries::{accept_payments_v4, record_outcome_v4, record_transfer_v4};
+use super::rebalance::change_money_v4;
+use crate::audit::AuditEvent;
+use crate::command::{
+    CancelDebt, Charged, MarkInvoicePaid, RecordEntry, RequestCharge, RequeueInvoice,
+    ResolveCharge, RetryInvoice,
+};
+use crate::debt::{Awaited, Owner};
+use crate::entry::EntryKind;
+use crate::ids::{AmountMinor, AttemptNumber, FencingToken};
+use crate::ledger::Ledger;
+use crate::ledger::attempt::attempts::look_up_in_ms;
+use crate::ledger::attempt::invoices::{check_not_charged, review_if_unanswered};
+use crate::ledger::attempt::payments::{ReportedAttempt, close_object};
+use crate::ledger::lease::holders::{end_lease_by_command, held_by_other};
+use crate::ledger::money::older::status::MoneyChangeCauseV4;
+use crate::ledger::record::context::Context;
+use crate::ledger::record::invoice_handle::{InvoiceHandle, UNCHANGED};
+use crate::ledger::record::state::{Invoice, Phase};
+use crate::ledger::worker::orders::requests::{needs_attempt, place_order};
+use crate::ledger::worker::terms::check_may_charge;
+use crate::legacy_entry::Question;
+use crate::limits::REQUEST_DECLINES_MAX;
+use crate::order::BeforeCustomer;
+use crate::rejection::{Rejection, invalid};
+use crate::reply::{AttemptState, InvoiceStatus, Reply};
+use crate::rule;
+
+/// Cancels the unpaid rest of an invoice, ends its lease, and asks the workers to cancel a
+/// provider object that can still be paid. A repeat changes nothing. Refused while an attempt
+/// is unresolved, if the invoice is PAID, or if its payments are in REVIEW.
+pub(super) fn cancel_v4(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    debt: &CancelDebt,
+) -> Result<Reply, Rejection> {
+    let cancel = &debt.cancel;
+    if invoice.phase == Phase::Cancelled {
+        return Ok(Reply::Status {
+            status: InvoiceStatus::Cancelled,
+        });
+    }
+    check_not_charged(invoice)?;
+    let changed = invoice.change();
+    changed.cancel_rest_v4(debt.stop_reason, cx.wall_latest());
+    changed.set_phase(Phase::Cancelled);
+    close_object(cx, invoice);
+    let what = AuditEvent::InvoiceCancelled {
+        reason: cancel.reason.clone(),
+    };
+    cx.append_audit(what, Some(&cancel.invoice), FencingToken::NONE, None);
+    end_lease_by_command(cx, invoice);
+    Ok(Reply::Status {
+        status: InvoiceStatus::Cancelled,
+    })
+}
+
+/// Makes a FAILED, CANCELLED or REVIEW invoice PENDING again, with a fresh retry schedule.
+/// Refused while an attempt is unresolved or payments are in REVIEW, or if nothing would be
+/// due. A CANCELLED invoice loses its charge request, if any, and the operator then owns its
+/// debt.
+///
+/// If the review is only about disputes, the requeue confirms that the amount of the invoice's
+/// row includes them. If nothing is then due or the row is closed, the balance decides the
+/// status.
+pub(super) fn requeue_v4(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    requeue: &RequeueInvoice,
+) -> Result<Reply, Rejection> {
+    let now = cx.scalars.now;
+    let is_checked = match invoice.unresolved_attempt() {
+        Some(_) => rule!(RequeueWaitsForAttempt),
+        None => !invoice.questions_only_disputes_v4(),
+    };
+    if is_checked {
+        check_not_charged(invoice)?;
+    }
+    if invoice.submission.is_none() {
+        return Err(Rejection::NotSubmitted {
+            invoice: requeue.invoice.clone(),
+        });
+    }
+    match invoice.phase {
+        Phase::Failed | Phase::Cancelled | Phase::Review(_) => {}
+        Phase::Ready | Phase::Paid => {
+            return Err(Rejection::WrongStatus {
+                invoice: requeue.invoice.clone(),
+                status: invoice.status(),
+                wanted: "FAILED, CANCELLED or REVIEW".into(),
+            });
+        }
+    }
+    let mut owed = Invoice::clone(invoice);
+    owed.owe_again_v4();
+    // Only a dispute can be marked for review here. The row's amount then decides.
+    for entry in owed.extension.entries.iter_mut().flatten() {
+        entry.loss_counted |= entry.question.take().is_some();
+    }
+    let is_settled = owed.has_entries_v4() && owed.balance_v4().due == 0;
+    let what = AuditEvent::Requeued {
+        reason: requeue.reason.clone(),
+    };
+    let is_answer = invoice.questions_only_disputes_v4() && !invoice.is_of_release_3();
+    if is_answer && (is_settled || invoice.has_closed_row_v4()) {
+        cx.append_audit(what, Some(&requeue.invoice), FencingToken::NONE, None);
+        change_money_v4(cx, invoice, MoneyChangeCauseV4::Answer, |_, invoice| {
+            invoice.change().count_disputes_in_question_v4();
+        });
+        return invoice.status_reply();
+    }
+    if is_settled {
+        return Err(invalid(
+            "invoice_id",
+            "an invoice on which something is due",
+        ));
+    }
+    let changed = invoice.change();
+    *changed = owed;
+    // Cancel and requeue is how an operator drops a charge request for a wrong customer or
+    // account. The cancellation has removed the request's details already.
+    if changed.phase == Phase::Cancelled
+        && changed.extension.order.take().is_some()
+        && let Some(stated) = &mut changed.extension.stated
+    {
+        stated.owner = Owner::Operator;
+    }
+    changed.phase = Phase::Ready;
+    if !rule!(RequeueWaitsForAttempt) {
+        changed.slot.sabotage_attempt();
+    }
+    changed.restart_schedule(now);
+    cx.append_audit(what, Some(&requeue.invoice), FencingToken::NONE, None);
+    Ok(Reply::Status {
+        status: InvoiceStatus::Pending,
+    })
+}
+
+/// Ends the wait before the invoice's next attempt, unless the invoice is leased. Requeues a
+/// FAILED invoice, unless `only_waiting` is set. Refuses a PAID, CANCELLED or REVIEW invoice.
+///
+/// The wait for the provider or for a customer attempt ends too, but `only_waiting` leaves a
+/// customer attempt alone. The invoice goes to REVIEW if only an operator can then resolve its
+/// attempt.
+pub(super) fn retry_v4(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    retry: &RetryInvoice,
+) -> Result<Reply, Rejection> {
+    let id = &retry.invoice;
+    let now = cx.scalars.now;
+    match invoice.phase {
+        Phase::Ready => {}
+        Phase::Failed if retry.only_waiting => return invoice.status_reply(),
+        Phase::Failed => {
+            return requeue_v4(
+                cx,
+                invoice,
+                &RequeueInvoice {
+                    invoice: id.clone(),
+                    reason: retry.reason.clone(),
+                },
+            );
+        }
+        Phase::Paid | Phase::Review(_) | Phase::Cancelled => {
+            check_not_charged(invoice)?;
+            return Err(Rejection::WrongStatus {
+                invoice: id.clone(),
+                status: invoice.status(),
+                wanted: "PENDING, IN_DOUBT, WAITING or FAILED".into(),
+            });
+        }
+    }
+    if invoice.has_customer_attempt() && retry.only_waiting {
+        return invoice.status_reply(); // A new payer must not end the customer's payment.
+    }
+    if invoice.extension.before_customer.is_some() {
+        // The retry follows once a worker has cancelled the customer's payment.
+        invoice.change().extension.before_customer = Some(BeforeCustomer {
+            was_failed: false,
+            next_try: now,
+        });
+    }
+    let waits = invoice.next_try > now || invoice.waiting_until.is_some();
+    if waits && !invoice.is_leased() {
+        let changed = invoice.change();
+        changed.next_try = now;
+        changed.waiting_until = None;
+        changed.end_hold();
+        let what = AuditEvent::RetriedNow {
+            reason: retry.reason.clone(),
+        };
+        cx.append_audit(what, Some(id), FencingToken::NONE, None);
+        review_if_unanswered(cx, invoice);
+    }
+    invoice.status_reply()
+}
+
+/// Retries an invoice with the customer's default payment method, in place of the method that
+/// the charge request named. For example, that card has expired, and the customer has a new
+/// default.
+///
+/// The method changes only between attempts: while one is unresolved, 80 may still come from
+/// the old card. Also refused while the invoice is leased, and unless it has a charge request
+/// that was answered.
+pub(super) fn retry_with_default_method_v4(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    retry: &RetryInvoice,
+) -> Result<Reply, Rejection> {
+    check_not_charged(invoice)?;
+    if invoice.is_leased() {
+        return Err(held_by_other(cx, invoice));
+    }
+    if invoice.extension.order.is_none() || invoice.is_requested() {
+        let bound = "an invoice whose charge call has been answered: for the others, the call, the payers file or the row names the method";
+        return Err(invalid("invoice_id", bound));
+    }
+    let reply = retry_v4(cx, invoice, retry)?;
+    if let Some(order) = &mut invoice.change().extension.order
+        && !order.is_default
+    {
+        order.is_default = true;
+        let id = Some(&invoice.id);
+        cx.append_audit(
+            AuditEvent::DefaultMethodChosen,
+            id,
+            FencingToken::NONE,
+            None,
+        );
+    }
+    Ok(reply)
+}
+
+/// Records that the customer has paid the rest in another way. The payment is a transfer, and
+/// takes the next attempt number. A repeat with the same reference changes nothing. Refused
+/// while an attempt is unresolved or payments are in REVIEW, and for a PAID invoice without a
+/// gap.
+pub(super) fn mark_paid_v4(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    mark: &MarkInvoicePaid,
+) -> Result<Reply, Rejection> {
+    let id = &mark.invoice;
+    let reference = &mark.reference;
+    let mut paid_by = invoice.charges.iter().map(|charge| &charge.reference);
+    if invoice.phase == Phase::Paid && paid_by.any(|recorded| recorded == reference) {
+        return invoice.status_reply();
+    }
+    if invoice.balance_v4().gap == 0 || invoice.phase != Phase::Paid {
+        check_not_charged(invoice)?;
+    }
+    record_transfer_v4(
+        cx,
+        invoice,
+        &RecordEntry::new(id, reference, EntryKind::Transfer),
+    )
+}
+
+/// Cancels an invoice, even while an attempt is open. Refused while the attempt is `Closing`:
+/// declined, but not proven final. Without an attempt to withdraw, refuses what `cancel`
+/// refuses.
+///
+/// If no payment can still succeed, the invoice is CANCELLED at once. Otherwise the attempt is
+/// withdrawn: the next holder cancels the payment at the provider, and the invoice then becomes
+/// CANCELLED. If the charge succeeds first, the invoice goes to REVIEW, or is PAID before
+/// release 3. If only the provider object of an ended attempt can still be paid, the ledger
+/// adds a withdrawn attempt for it.
+pub(super) fn withdraw_invoice_v4(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    withdraw: &CancelDebt,
+) -> Result<Reply, Rejection> {
+    let id = &withdraw.cancel.invoice;
+    if invoice.needs_withdrawal()? {
+        let number = invoice.change().slot.add_withdrawn(id, cx.lease_time())?;
+        return request_withdrawal_v4(cx, invoice, withdraw, number);
+    }
+    let Some(attempt) = invoice
+        .unresolved_attempt()
+        .filter(|_| invoice.phase == Phase::Ready)
+    else {
+        return cancel_v4(cx, invoice, withdraw);
+    };
+    let number = attempt.number;
+    match attempt.state {
+        AttemptState::Withdrawn if invoice.is_cancelled_v4() => {
+            return invoice.status_reply();
+        }
+        AttemptState::Open | AttemptState::Withdrawn => {}
+        AttemptState::Closing
+        | AttemptState::Settled
+        | AttemptState::Declined
+        | AttemptState::Cancelled => {
+            return Err(Rejection::Closing {
+                invoice: id.clone(),
+                number,
+                look_up_in_ms: look_up_in_ms(cx, attempt),
+            });
+        }
+    }
+    invoice.change().slot.withdraw();
+    request_withdrawal_v4(cx, invoice, withdraw, number)
+}
+
+/// Records the cancellation, and makes the invoice due at once so that a worker cancels the
+/// payment.
+fn request_withdrawal_v4(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    withdraw: &CancelDebt,
+    number: AttemptNumber,
+) -> Result<Reply, Rejection> {
+    let id = &withdraw.cancel.invoice;
+    let now = cx.scalars.now;
+    let changed = invoice.change();
+    changed.cancel_rest_v4(withdraw.stop_reason, cx.wall_latest());
+    changed.phase = Phase::Ready;
+    changed.end_waits(now);
+    let what = AuditEvent::WithdrawalAsked {
+        reason: withdraw.cancel.reason.clone(),
+    };
+    cx.append_audit(what, Some(id), FencingToken::NONE, Some(number));
+    review_if_unanswered(cx, invoice);
+    invoice.status_reply()
+}
+
+/// Records a payment as the outcome of attempt `number`, for any token and in any status. An
+/// unexpected payment puts the invoice in REVIEW.
+pub(super) fn record_charge_v4(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    number: AttemptNumber,
+    token: FencingToken,
+    charged: &Charged,
+) -> Result<Reply, Rejection> {
+    let keyed = ReportedAttempt {
+        number,
+        token,
+        as_outcome: true,
+    };
+    record_outcome_v4(cx, invoice, keyed, charged)
+}
+
+/// Records a payment that an operator has found. If it is recorded already, the operator
+/// thereby confirms that it pays the invoice.
+pub(super) fn resolve_charged_v4(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    resolve: &ResolveCharge,
+    charged: &Charged,
+) -> Result<Reply, Rejection> {
+    let id = &resolve.invoice;
+    invoice.change().unstrike_v4(&charged.reference);
+    let confirmed = invoice.has_charge(&charged.reference);
+    let what = AuditEvent::Resolved {
+        verdict: resolve.verdict.clone(),
+        evidence: resolve.evidence.clone(),
+    };
+    let early = invoice.entry_v4(&charged.reference);
+    if let Some(entry) =
+        early.filter(|entry| entry.question == Some(Question::OtherDebt) && !entry.struck)
+    {
+        confirm_early_entry_v4(cx, invoice, &entry)?;
+        cx.append_audit(what, Some(id), FencingToken::NONE, None);
+        return invoice.status_reply();
+    }
+    if !confirmed {
+        let reply = record_charge_v4(cx, invoice, resolve.key.number, FencingToken::NONE, charged)?;
+        cx.append_audit(what, Some(id), FencingToken::NONE, Some(resolve.key.number));
+        return Ok(reply);
+    }
+    cx.append_audit(what, Some(id), FencingToken::NONE, Some(resolve.key.number));
+    let payable = matches!(invoice.phase, Phase::Review(_))
+        && invoice.unresolved_attempt().is_none()
+        && invoice.submission.is_some();
+    if payable {
+        accept_payments_v4(cx, invoice);
+    }
+    invoice.status_reply()
+}
+
+/// Stores an application's charge request, so that a worker makes one attempt. Creates the
+/// invoice if it is new, and makes the application its owner. Replies "unchanged" if the
+/// request gets no attempt, and refuses what `takes_request` refuses.
+///
+/// With `only_amount`, the request gets an attempt only while exactly that amount is due.
+pub(super) fn request_charge_v4(
+    ledger: &mut Ledger,
+    request: &RequestCharge,
+    only_amount: Option<AmountMinor>,
+) -> Result<Reply, Rejection> {
+    let id = &request.submit.invoice;
+    let known = ledger.invoice(id);
+    if known.is_some_and(|invoice| invoice.submission.is_none() && !invoice.is_lease_only()) {
+        // Entries have waited for this debt, so it is stated first. That changes the ledger, so
+        // the command cannot be refused afterwards.
+        state_debt_v4(ledger, &request.statement())?;
+        return request_charge_v4(ledger, request, only_amount).or(Ok(UNCHANGED));
+    }
+    let due = known
+        .filter(|invoice| invoice.submission.is_some())
+        .map_or(request.submit.amount.get(), |invoice| {
+            invoice.balance_v4().due
+        });
+    if !takes_request_v4(ledger, request)? || only_amount.is_some_and(|amount| amount.get() != due)
+    {
+        return Ok(UNCHANGED);
+    }
+    ledger.on_invoice_or_new(id, request, |cx, invoice, request| {
+        if invoice.submission.is_none() {
+            apply_statement_v4(cx, invoice, &request.statement())?;
+            invoice.change().extension.stated_by_request = Some(());
+        }
+        invoice.adopt(Owner::Api);
+        invoice.change().extension.only_amount = only_amount;
+        let is_early = invoice.retries > 0 && invoice.next_try > cx.scalars.now;
+        let early = invoice
+            .change()
+            .extension
+            .early_attempts
+            .get_or_insert_default();
+        early.is_pending = is_early && rule!(RequestsSpareSchedule);
+        Ok(place_order(cx, invoice, request))
+    })
+}
+
+/// Cancels an invoice like `withdraw_invoice_v4`, and stores the worker's reason. With
+/// `even_if_unknown`, an unknown id becomes CANCELLED, and stays so when its debt is stated.
+pub(super) fn cancel_debt_v4(ledger: &mut Ledger, debt: &CancelDebt) -> Result<Reply, Rejection> {
+    let id = &debt.cancel.invoice;
+    if debt.even_if_unknown && ledger.invoice(id).is_none_or(Invoice::is_lease_only) {
+        let any = Awaited::default();
+        ledger.with_invoice_or_new(id, |_, invoice| invoice.change().await_debt_v4(&any));
+    }
+    ledger.on_invoice(id, debt, |cx, invoice, debt| {
+        // A worker's reason must not replace an operator's decision.
+        let was_open = invoice.phase != Phase::Cancelled && !invoice.is_given_up_v4();
+        let reply = withdraw_invoice_v4(cx, invoice, debt)?;
+        if was_open {
+            invoice.change().extension.stop_reason = debt.stop_reason;
+        }
+        Ok(reply)
+    })
+}
+
+/// Like `takes_request`, with that limit.
+pub(crate) fn takes_request_v4(
+    ledger: &Ledger,
+    request: &RequestCharge,
+) -> Result<bool, Rejection> {
+    let id = &request.submit.invoice;
+    if let Some(known) = ledger.invoice(id) {
+        if !needs_attempt(&ledger.cx, known, request)? {
+            return Ok(false);
+        }
+        if known.retries >= REQUEST_DECLINES_MAX {
+            let invoice = id.clone();
+            return Err(Rejection::AttemptsUsedUp { invoice });
+        }
+    }
+    check_may_charge(&ledger.cx, id, &request.account).map(|()| true)
+}

@@ -1,0 +1,200 @@
+//! What follows when the money of an invoice changes: an attempt for the old amount is withdrawn,
+//! its provider object is marked for cancellation, and the balance decides the status.
+
+use super::follow_ups::{match_early_entries_v4, note_shared_change_v4};
+use crate::audit::AuditEvent;
+use crate::debt::StopReason;
+use crate::entry::{Closing, EntryKind};
+use crate::ids::{FencingToken, WallTime};
+use crate::ledger::attempt::ends::end_request;
+use crate::ledger::attempt::invoices::close_invoice;
+use crate::ledger::attempt::payments::close_object;
+use crate::ledger::money::after_attempt::after_attempt;
+use crate::ledger::money::older::status::{MoneyChangeCauseV4, decide_by_balance_v4};
+use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Invoice, Phase};
+use crate::legacy_entry::{Decision, Entry, Question};
+use crate::reply::AttemptState;
+use crate::rule;
+
+impl Invoice {
+    /// Why a worker has cancelled or postponed the invoice.
+    pub(crate) fn stop_reason_v4(&self) -> Option<StopReason> {
+        match self.decision_v4() {
+            Some(Decision::Cancelled { by_row: true, .. }) => Some(StopReason::RowClosed),
+            _ => self.extension.stop_reason,
+        }
+    }
+
+    /// Gives up the rest. [`StopReason::RowClosed`] also closes the row as a report does.
+    pub(super) fn cancel_rest_v4(&mut self, reason: Option<StopReason>, at: WallTime) {
+        let had_failed = self.has_failed();
+        let by_row = reason == Some(StopReason::RowClosed) && self.extension.row.is_some();
+        self.extension.stop_reason = None;
+        self.give_up_rest_v4(by_row);
+        // The row may be closed because the customer has paid its 80 in the shop. Until a report
+        // says so or not, that payment is no sum to refund.
+        let may_be_paid = !self.is_of_release_3();
+        if let Some(row) = self.extension.row.as_mut().filter(|_| by_row) {
+            row.remainder |= may_be_paid;
+            row.closed_by.get_or_insert_with(|| row.counted.clone());
+            row.closing = Some(Closing {
+                at,
+                is_void: true,
+                had_failed,
+            });
+        }
+    }
+
+    /// An invoice whose row is open again stays CANCELLED until a worker requeues it. It is owed at
+    /// once if money has come for it, or if only an operator may charge it again.
+    fn follow_reopened_row_v4(&mut self) {
+        let decision = self.decision_v4();
+        if self.closed_by_v4().is_none()
+            && matches!(decision, Some(Decision::Cancelled { by_row: true, .. }))
+            && (self.phase != Phase::Cancelled
+                || self.needs_operator_v4()
+                || self.review_reason_v4(&self.balance_v4()).is_some())
+        {
+            self.extension.decision = None;
+            self.extension.stop_reason = None;
+        }
+    }
+
+    /// Ends the questions that make no difference, because nothing is due either way.
+    fn end_idle_entry_questions_v4(&mut self) {
+        let sums = self.sums_v4();
+        let entries = self.entries_v4().into_owned();
+        let currency = self
+            .submission
+            .as_ref()
+            .map(|submission| submission.currency);
+        // A question must not end by the help of another payment in question.
+        let is_unsure = |entry: &&Entry| {
+            let has_currency = entry.currency.or(currency) == currency;
+            entry.question.is_some() && entry.kind.is_money_in() && !entry.struck && has_currency
+        };
+        let unsure: u64 = entries
+            .iter()
+            .filter(is_unsure)
+            .map(|entry| self.amount_of_v4(entry))
+            .sum();
+        let is_overpaid = sums.balance.paid > sums.balance.refunded + sums.balance.owed;
+        for (nth, entry) in entries.iter().enumerate() {
+            let amount = self.amount_of_v4(entry);
+            let is_refunded = amount > 0 && self.taken_from_v4(&entries, entry).0 == amount;
+
+            let is_idle = match entry.question {
+                Some(Question::Short) => sums.balance.due == 0,
+                Some(Question::AboveDebt) => !is_overpaid || !self.is_above_debt_v4(entry),
+                // We charged 80, and the row asks for 30 again. That is owed only if the bank took
+                // 30 back, or if all 80 were refunded as too much.
+                Some(Question::Uncounted) if entry.own && sums.balance.disputed == 0 => {
+                    sums.balance.due == 0
+                        || (entry.refunded_excess(&entries) == amount && !self.is_of_release_3())
+                }
+                // If the row counts it, less of the others is to be refunded.
+                Some(Question::Uncounted) if is_overpaid => false,
+                Some(_) => is_refunded && sums.kept >= sums.balance.owed + unsure,
+                None => false,
+            };
+            if is_idle && currency.is_some() {
+                self.entries_mut_v4()[nth].question = None;
+            }
+        }
+    }
+
+    /// Refunds give back an overpayment first. Otherwise a dispute of the other payment would leave
+    /// the invoice PAID by money that the customer has got back.
+    pub(super) fn assign_refunds_v4(&mut self) {
+        let sums = self.sums_v4();
+        let mut overpaid = sums.kept.saturating_sub(sums.balance.owed);
+        let entries = self.entries_v4().into_owned();
+        if overpaid == 0
+            || entries
+                .iter()
+                .any(|entry| entry.question.is_some() && !entry.struck)
+        {
+            return;
+        }
+        for (nth, refund) in entries.iter().enumerate() {
+            if let EntryKind::Refund { payment } = &refund.kind
+                && !refund.struck
+                && self
+                    .charges
+                    .iter()
+                    .any(|charge| charge.reference == *payment)
+            {
+                let excess = overpaid.min(self.amount_of_v4(refund).saturating_sub(refund.excess));
+                self.entries_mut_v4()[nth].excess += excess;
+                overpaid -= excess;
+            }
+        }
+    }
+}
+
+/// Runs `change` on the invoice's money, and then everything that follows from it.
+pub(super) fn change_money_v4(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    cause: MoneyChangeCauseV4,
+    change: impl FnOnce(&mut Context, &mut InvoiceHandle),
+) {
+    invoice.change().entries_mut_v4();
+    if cx.has(Addition::KeptPayments) {
+        invoice.change().name_kept_payments_v4();
+    }
+    let due_before = invoice.balance_v4().due;
+    let disputed_before = invoice.kept_and_disputed_v4();
+    change(cx, invoice);
+    invoice.change().follow_kept_disputes_v4(disputed_before);
+    let is_first_statement = invoice.awaits_debt() && invoice.submission.is_some();
+    if is_first_statement {
+        match_early_entries_v4(cx, invoice);
+    }
+    invoice.change().narrow_gap_v4();
+    invoice.change().follow_reopened_row_v4();
+    invoice.change().question_disputes_of_paid_row_v4();
+    invoice.change().end_idle_entry_questions_v4();
+    note_shared_change_v4(cx, invoice);
+    invoice.change().end_idle_share_questions_v4();
+    invoice.change().assign_refunds_v4();
+    let balance = invoice.balance_v4();
+    let is_outdated = balance.due != due_before
+        || invoice.has_closed_row_v4()
+        || invoice.review_reason_v4(&balance).is_some();
+    if is_outdated && rule!(ChangedAmountWithdrawsAttempt) {
+        withdraw_outdated_v4(cx, invoice);
+        close_object(cx, invoice);
+    }
+    decide_by_balance_v4(cx, invoice, cause);
+    // The bank took our 80 back before the debt was stated again. Only an operator charges
+    // anew.
+    if is_first_statement && invoice.phase == Phase::Ready && balance.disputed > 0 {
+        close_invoice(cx, invoice, Phase::Failed, AuditEvent::Failed);
+    }
+    after_attempt(cx, invoice);
+    // A job has asked for 50, and a deposit of 30 comes first. No worker may charge it 20.
+    if invoice
+        .extension
+        .only_amount
+        .is_some_and(|amount| amount.get() != balance.due)
+    {
+        end_request(cx, invoice);
+    }
+}
+
+pub(super) fn withdraw_outdated_v4(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    let Some(attempt) = invoice
+        .unresolved_attempt()
+        .filter(|attempt| attempt.state == AttemptState::Open)
+    else {
+        return;
+    };
+    let number = Some(attempt.number);
+    invoice.change().slot.withdraw();
+    invoice.change().end_waits(cx.scalars.now);
+    let id = Some(&invoice.id);
+    cx.append_audit(AuditEvent::AttemptOutdated, id, FencingToken::NONE, number);
+}

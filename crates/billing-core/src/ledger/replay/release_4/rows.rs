@@ -1,0 +1,290 @@
+//! Follows the invoices that come from a user's database table, which is called their source.
+//!
+//! A worker reports each row: its open amount, and the payments that it *counts*, which means that
+//! the table has already taken them into account. The ledger never guesses whether it counts
+//! another payment, and marks that entry for review with a [`Question`]. A *loss* is a dispute or a
+//! struck payment. A row is *closed* if it owes nothing.
+
+use super::awaited::admit_early_entries_v4;
+use super::debts::apply_statement_v4;
+use super::rebalance::change_money_v4;
+use crate::audit::AuditEvent;
+use crate::command::{ReportRow, StateDebt, SubmitInvoice};
+use crate::debt::Owner;
+use crate::entry::{Closing, EntryKind, Row};
+use crate::ids::{FencingToken, Reference, SourceId, WallTime};
+use crate::ledger::Ledger;
+use crate::ledger::attempt::invoices::check_same_bill;
+use crate::ledger::money::older::status::MoneyChangeCauseV4;
+use crate::ledger::record::context::Context;
+use crate::ledger::record::invoice_handle::{InvoiceHandle, UNCHANGED};
+use crate::ledger::record::state::{Invoice, Phase};
+use crate::legacy_entry::{Decision, Entry, Question};
+use crate::limits::ENTRIES_MAX;
+use crate::rejection::{Rejection, invalid};
+use crate::reply::Reply;
+use crate::rule;
+
+/// Refuses a report that lists more than [`ENTRIES_MAX`] payments.
+pub(crate) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
+    if report.counted.len() > ENTRIES_MAX {
+        return Err(invalid("counted_payment_ids", "at most 64 ids"));
+    }
+    Ok(())
+}
+
+/// Creates or corrects the invoice of a row, and stores what the row shows now. Refuses an
+/// invoice that belongs to an application or to another table. The table becomes the owner, and
+/// the entries that arrived before the invoice now count.
+///
+/// Once the invoice has an attempt or an entry, the report's amount is only what remains open,
+/// and does not replace the debt. A table may take over the invoices of its former name.
+pub(super) fn report_row_v4(ledger: &mut Ledger, report: &ReportRow) -> Result<Reply, Rejection> {
+    check_bounds(report)?;
+    ledger.on_invoice_or_new(&report.submit.invoice, report, |cx, invoice, report| {
+        invoice.check_owner(Owner::Source)?;
+        // An invoice stays with its source. If two databases have an invoice 17 of 80, the
+        // payment of one must not pay the other.
+        if !has_renamed_v4(cx, &report.source, invoice) && rule!(SourceKeepsItsInvoices) {
+            invoice.check_source(&report.source)?;
+        }
+        let follows_row = invoice.follows_row_v4(report)?;
+        let reply = if follows_row {
+            UNCHANGED
+        } else {
+            apply_statement_v4(
+                cx,
+                invoice,
+                &StateDebt::new(report.submit.clone(), Owner::Source),
+            )?
+        };
+        let reply = follow_row_v4(cx, invoice, report, reply);
+        admit_early_entries_v4(cx, invoice);
+        if invoice.extension.row.is_some() {
+            invoice.adopt(Owner::Source);
+        }
+        Ok(reply)
+    })
+}
+
+/// Whether the invoice was reported under the former name of this source.
+fn has_renamed_v4(cx: &Context, source: &SourceId, invoice: &Invoice) -> bool {
+    let reported = invoice.extension.row.as_ref().map(|row| &row.source);
+    cx.extension
+        .sources
+        .iter()
+        .flatten()
+        .any(|registered| registered.name == *source && registered.former_name.as_ref() == reported)
+}
+
+/// Stores what the row of a submitted invoice shows. Ignores a report that changes nothing, and
+/// most reports of a PAID invoice: see `ignores`.
+///
+/// If the report can change the amount due, marks for review the payments that the row may or
+/// may not count, audits the change, and lets the balance decide the status. That may withdraw
+/// the open attempt. Returns `reply`, or `Corrected` in place of "unchanged" in that case.
+pub(crate) fn follow_row_v4(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    report: &ReportRow,
+    reply: Reply,
+) -> Reply {
+    let submit = &report.submit;
+    let is_fixed = !invoice.is_untouched_v4() || report.closed;
+    let row = invoice.row_after_v4(report, cx.wall_latest());
+    let known = invoice.extension.row.as_deref();
+    if known == Some(&row) || invoice.ignores_v4(&row) {
+        return reply;
+    }
+    let is_same_debt = known.map_or(row.open.is_none() && !report.closed, |known| {
+        (known.open, &known.closed_by, known.closing) == (row.open, &row.closed_by, row.closing)
+    });
+    let has_payments = invoice
+        .entries_v4()
+        .iter()
+        .any(|entry| entry.kind.is_money_in());
+    if (is_same_debt || !is_fixed) && !has_payments {
+        invoice.change().extension.row = Some(Box::new(row));
+        return reply;
+    }
+    let has_new_amount = known.and_then(|known| known.open) != row.open;
+    let has_new_sums = has_new_amount
+        || invoice.has_closed_row_v4()
+        || known.is_none_or(|known| known.counted != row.counted);
+    change_money_v4(cx, invoice, MoneyChangeCauseV4::Answer, |cx, invoice| {
+        let changed = invoice.change();
+        let whole_before = changed.sums_v4().whole;
+        changed.extension.row = Some(Box::new(row));
+        if !report.closed {
+            changed.note_counted_losses_v4(report, has_new_sums, whole_before);
+        }
+        let is_short = |entry: &Entry| {
+            entry.question == Some(Question::Short) && report.counted.contains(&entry.id)
+        };
+        if report.closed && !report.void && changed.entries_v4().iter().any(is_short) {
+            // A restore has lost why less was due. The row shows that our payment was the rest.
+            let owed = changed.balance_v4().owed;
+            changed
+                .extension
+                .decision
+                .get_or_insert(Decision::Accepted { owed });
+        }
+        for entry in changed.entries_mut_v4() {
+            compare_with(entry, report, has_new_amount);
+        }
+        let open = if report.closed {
+            0
+        } else {
+            submit.amount.get()
+        };
+        let what = AuditEvent::RowChanged { open };
+        cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    });
+    match reply {
+        Reply::Submitted { unchanged: true } => Reply::Corrected,
+        reply => reply,
+    }
+}
+
+/// Marks this entry for review if the row may or may not count it, and clears the mark once the
+/// report settles that.
+fn compare_with(entry: &mut Entry, report: &ReportRow, has_new_amount: bool) {
+    match &entry.kind {
+        EntryKind::Dispute { .. } => {
+            if entry.loss_counted || report.closed {
+                entry.question = None;
+            }
+        }
+        EntryKind::Payment | EntryKind::Transfer if report.counted.contains(&entry.id) => {
+            entry.question.take_if(|question| {
+                !matches!(
+                    question,
+                    Question::OtherSum | Question::OtherDebt | Question::AboveDebt
+                )
+            });
+        }
+        EntryKind::Payment | EntryKind::Transfer => {
+            if (!entry.own || has_new_amount) && rule!(UncountedPaymentReviewed) {
+                entry.question.get_or_insert(Question::Uncounted);
+            }
+        }
+        EntryKind::CreditNote | EntryKind::Refund { .. } => {}
+    }
+}
+
+impl Invoice {
+    /// Whether the report's amount is only what remains open, and so must not replace the debt.
+    /// That holds for a closed row, and once the invoice has an attempt or an entry. For example,
+    /// after an attempt for 80, a row of 50 may count a payment of 30.
+    ///
+    /// In that case it refuses another customer or currency, and another amount while the invoice
+    /// has credit notes.
+    pub(crate) fn follows_row_v4(&self, report: &ReportRow) -> Result<bool, Rejection> {
+        let is_fixed = !self.is_untouched_v4() || report.closed;
+        let Some(known) = self.submission.as_ref().filter(|_| is_fixed) else {
+            return Ok(false);
+        };
+        let amount = known.amount;
+        let submit = SubmitInvoice {
+            amount,
+            ..report.submit.clone()
+        };
+        check_same_bill(known, &submit, None)?;
+        if amount != report.submit.amount && self.balance_v4().credited > 0 {
+            let bound = "the submitted one until the invoice's credit notes are struck, because the row may count them";
+            return Err(invalid("amount_minor", bound));
+        }
+        Ok(true)
+    }
+
+    /// Notes which disputes and struck payments the amount of an open row includes. After any
+    /// change of the row's sums it includes them all, except a loss on our own payment: a worker
+    /// may have failed to write that to the table, so the row must list it.
+    fn note_counted_losses_v4(
+        &mut self,
+        report: &ReportRow,
+        has_new_sums: bool,
+        whole_before: u64,
+    ) {
+        let entries = self.entries_mut_v4();
+        let own: Vec<_> = entries
+            .iter()
+            .filter(|entry| entry.own && !entry.struck)
+            .map(|entry| entry.id.clone())
+            .collect();
+        let own_payment = |entry: &Entry| own.iter().find(|id| entry.kind.payment() == Some(id));
+        let is_listed = |id: &Reference| report.counted.contains(id);
+        for entry in entries {
+            entry.loss_counted = match own_payment(entry) {
+                Some(payment) => is_listed(payment) && (entry.loss_counted || is_listed(&entry.id)),
+                None => entry.loss_counted || has_new_sums,
+            };
+        }
+        // The row's total has risen, so the application has written the loss to the table itself.
+        if self.sums_v4().whole > whole_before {
+            for entry in self.entries_mut_v4() {
+                entry.loss_counted |= own_payment(entry).is_some_and(is_listed);
+            }
+        }
+    }
+
+    /// Returns the row to store after this report. A closed row keeps its last open amount, which
+    /// says whether its payments cover it.
+    fn row_after_v4(&self, report: &ReportRow, now: WallTime) -> Row {
+        let known = self.extension.row.as_deref();
+        let submitted = self.submission.as_ref().map(|submission| submission.amount);
+        let mut counted = report.counted.clone();
+        counted.sort_unstable();
+        counted.dedup();
+        let source = report.source.clone();
+        let remainder = report.remainder;
+        let earlier = self.closing_v4().filter(|_| self.has_closed_row_v4());
+        let closing = Closing {
+            at: earlier.map_or(now, |closing| closing.at),
+            is_void: report.void,
+            had_failed: earlier.map_or(self.has_failed(), |closing| closing.had_failed),
+        };
+        if report.closed {
+            Row {
+                source,
+                open: known.and_then(|row| row.open),
+                remainder,
+                counted: known.map(|row| row.counted.clone()).unwrap_or_default(),
+                closed_by: Some(counted),
+                closing: Some(closing),
+            }
+        } else {
+            Row {
+                source,
+                open: Some(report.submit.amount).filter(|open| Some(*open) != submitted),
+                remainder,
+                counted,
+                closed_by: None,
+                closing: self.closing_v4(),
+            }
+        }
+    }
+
+    /// Whether the invoice is PAID and this row must not change it.
+    ///
+    /// A row shows payments and disputes only some time after the ledger. So it changes a PAID
+    /// invoice only if it says that a payment was not owed, or that it had counted a lost one.
+    fn ignores_v4(&self, row: &Row) -> bool {
+        if self.phase != Phase::Paid {
+            return false;
+        }
+        let mut after = self.clone();
+        after.entries_mut_v4();
+        after.extension.row = Some(Box::new(row.clone()));
+        let is_uncounted = |entry: &Entry| {
+            entry.kind.is_money_in() && !entry.struck && !after.is_counted_v4(&entry.id)
+        };
+        let balance = after.balance_v4();
+        let is_overpaid = balance.to_refund > 0 && after.entries_v4().iter().any(is_uncounted);
+        let is_outside_loss = |entry: &Entry| self.outside_payment_disputed_by_v4(entry).is_some();
+        let asks_for_loss = row.closed_by.is_none()
+            && balance.due > 0
+            && self.entries_v4().iter().any(is_outside_loss);
+        !(is_overpaid || asks_for_loss)
+    }
+}

@@ -1,0 +1,551 @@
+//! Allocates one payment to several invoices. The part that goes to another invoice is a *share*.
+//!
+//! The ledger puts the invoices that a payment could be meant for into REVIEW, and only an operator
+//! splits the payment. An *offer* is such a payment, as its own invoice stores it. A *question* is
+//! the mark on an invoice that waits for the split. These rules change several invoices, so most of
+//! them run after the command, in `follow_shared_payments_v4`.
+//!
+//! In this file, `holder` is the invoice on which a payment is recorded, and not a lease holder.
+
+use super::awaited::record_early_v4;
+use super::entries::{record_entry_v4, record_kind_v4, remove_entry_v4};
+use super::rebalance::change_money_v4;
+use crate::audit::AuditEvent;
+use crate::command::{RecordEntry, RecordMoney, SplitPayment};
+use crate::debt::SharedPayment;
+use crate::entry::EntryKind;
+use crate::ids::{AmountMinor, Evidence, FencingToken, InvoiceId, Reference};
+use crate::ledger::Ledger;
+use crate::ledger::money::older::status::MoneyChangeCauseV4;
+use crate::ledger::record::context::Context;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::Invoice;
+use crate::ledger::tables::listing::SearchKey;
+use crate::legacy_entry::Entry;
+use crate::limits::{ENTRIES_MAX, LISTED_ASKED_MAX, LISTED_INVOICES_MAX};
+use crate::rejection::{Rejection, invalid};
+use crate::reply::Reply;
+use crate::rule;
+
+/// The invoice on which a payment is recorded, and the payment's id.
+type RecordedPayment = (InvoiceId, Reference);
+
+/// Records an entry that may arrive before its debt, or name several invoices. If a payment
+/// names other open invoices, they go to REVIEW until an operator splits it.
+pub(super) fn record_money_v4(
+    ledger: &mut Ledger,
+    money: &RecordMoney,
+) -> Result<Reply, Rejection> {
+    let record = &money.record;
+    let others = &money.other_invoices;
+    if others.len() > LISTED_INVOICES_MAX {
+        return Err(invalid("other_invoice_ids", "at most 16 ids"));
+    }
+    // A payment counts once, so a repeat goes to the invoice that has it. For example, 130
+    // lists two invoices, and was recorded when only the second was known.
+    let has_it = |id: &&InvoiceId| offer_v4(ledger, id, &record.id).is_some();
+    let mut record = record.clone();
+    record.invoice = others
+        .iter()
+        .find(has_it)
+        .unwrap_or(&record.invoice)
+        .clone();
+    let reply = match &money.awaited {
+        Some(awaited) => record_early_v4(ledger, &record, awaited)?,
+        None => record_entry_v4(ledger, &record)?,
+    };
+    if others.is_empty() || !record.kind.is_money_in() || !rule!(SharedPaymentReviewed) {
+        return Ok(reply);
+    }
+    let listed = others.iter().chain([&money.record.invoice]);
+    review_listed_invoices_v4(ledger, &(record.invoice, record.id), listed);
+    let status = ledger.invoice(&money.record.invoice).map(Invoice::status);
+    Ok(status.map_or(reply, |status| Reply::Status { status }))
+}
+
+/// Puts the open invoices that a payment lists into REVIEW, and with them the payment's own
+/// invoice if that is open. For example, a payment of 50 lists invoices of 80 and 50. Neither
+/// is charged until an operator has decided.
+fn review_listed_invoices_v4<'a>(
+    ledger: &mut Ledger,
+    payment: &RecordedPayment,
+    listed: impl Iterator<Item = &'a InvoiceId>,
+) {
+    let (holder, id) = payment;
+    let mut asked = offer_v4(ledger, holder, id)
+        .and_then(|offer| offer.listed.clone())
+        .unwrap_or_default();
+    let is_left = ledger
+        .invoice(holder)
+        .is_some_and(|invoice| invoice.left_of_v4(id) > 0);
+    for other in listed.filter(|other| *other != holder && is_left) {
+        let is_new = asked.len() < LISTED_ASKED_MAX && !asked.contains(other);
+        if is_new && review_for_split_v4(ledger, other, payment) {
+            asked.push(other.clone());
+            review_for_split_v4(ledger, holder, payment);
+        }
+    }
+    ledger.with_existing_invoice(holder, |_, invoice| {
+        invoice.change().offer_mut_v4(id).listed = Some(asked);
+    });
+}
+
+/// Carries the effects of the last command to other invoices. Puts into REVIEW the related
+/// invoices that an overpayment could pay in full, passes disputes on to shares, and ends the
+/// reviews for payments with nothing left to split.
+pub(crate) fn follow_shared_payments_v4(ledger: &mut Ledger) {
+    for payment in std::mem::take(&mut ledger.cx.effects.money_in) {
+        review_covered_invoices_v4(ledger, &payment);
+    }
+    for id in std::mem::take(&mut ledger.cx.effects.newly_due) {
+        for payment in earlier_excesses_v4(ledger, &id) {
+            review_if_covered_v4(ledger, &id, &payment);
+        }
+    }
+    // An invoice returns to this set only after a question or a part of a share has ended.
+    while let Some(holder) = ledger.cx.effects.sharing.pop_first() {
+        let sharing = ledger
+            .invoice(&holder)
+            .and_then(|invoice| invoice.extension.sharing.clone());
+        for offer in sharing.into_iter().flat_map(|sharing| sharing.offered) {
+            let payment = (holder.clone(), offer.id.clone());
+            follow_losses_v4(ledger, &payment, &offer.shares);
+            end_idle_questions_v4(ledger, &payment, offer.listed.is_some());
+        }
+    }
+}
+
+/// Puts into REVIEW each related invoice that the excess of this payment could pay in full. For
+/// example, a payment of 130 names an invoice of 80. The customer's open invoices of up to 50
+/// go to REVIEW.
+fn review_covered_invoices_v4(ledger: &mut Ledger, payment: &RecordedPayment) {
+    let others = ledger
+        .invoice(&payment.0)
+        .filter(|invoice| invoice.excess_v4() > 0)
+        .into_iter()
+        .flat_map(|invoice| related_invoices_v4(ledger, invoice));
+    for other in others.map(|other| other.id.clone()).collect::<Vec<_>>() {
+        review_if_covered_v4(ledger, &other, payment);
+    }
+}
+
+/// Puts `other` into REVIEW if the excess of this payment could pay all that is due on it.
+fn review_if_covered_v4(ledger: &mut Ledger, other: &InvoiceId, payment: &RecordedPayment) {
+    let (holder, id) = payment;
+    let (Some(paid), Some(open)) = (ledger.invoice(holder), ledger.invoice(other)) else {
+        return;
+    };
+    let excess = paid.excess_v4().min(paid.left_of_v4(id));
+    let is_covered = open.currency_v4() == paid.currency_v4() && open.balance_v4().due <= excess;
+    if is_covered && rule!(SharedPaymentReviewed) && review_for_split_v4(ledger, other, payment) {
+        ledger.with_existing_invoice(holder, |_, invoice| {
+            invoice.change().offer_mut_v4(id);
+        });
+    }
+}
+
+/// Returns the customer's undecided overpayments that may be meant for a debt which is stated
+/// only now.
+///
+/// For example, the customer pays 130 on an invoice of 80, and a job then states one of 50. The
+/// 130 may be meant for it. If January's 80 were just paid twice, they are not meant for
+/// February's 80, unless those were due by then.
+fn earlier_excesses_v4(ledger: &Ledger, id: &InvoiceId) -> Vec<RecordedPayment> {
+    let Some((new, bill)) = ledger
+        .invoice(id)
+        .and_then(|invoice| Some((invoice, invoice.submission.as_ref()?)))
+    else {
+        return Vec::new();
+    };
+    let has_due_date = new.stated().and_then(|stated| stated.has_due_date) == Some(true);
+    let start = (bill.customer.clone(), None);
+    let overpaid = ledger
+        .index
+        .listings
+        .overpaid
+        .iter_after(Some(&start))
+        .take_while(|((customer, _), ())| *customer == bill.customer)
+        .filter_map(|((_, holder), ())| ledger.invoice(holder.as_ref()?));
+    let mut payments = Vec::new();
+    for paid in overpaid.filter(|invoice| invoice.id != *id) {
+        let invoiced = paid
+            .submission
+            .as_ref()
+            .map(|submission| submission.amount.get());
+        for entry in paid
+            .entries_v4()
+            .iter()
+            .filter(|entry| entry.is_from_outside())
+        {
+            let fits_its_invoice = Some(paid.amount_of_v4(entry)) == invoiced;
+            let was_due = has_due_date && Some(bill.due_at) <= entry.at;
+            if (was_due || !fits_its_invoice) && new.entry_v4(&entry.id).is_none() {
+                payments.push((paid.id.clone(), entry.id.clone()));
+            }
+        }
+    }
+    payments
+}
+
+/// Returns the invoices that this invoice's payments list, and the customer's other invoices.
+/// Every node has the same ones in memory, and finds them in the same order.
+fn related_invoices_v4<'a>(
+    ledger: &'a Ledger,
+    invoice: &'a Invoice,
+) -> impl Iterator<Item = &'a Invoice> {
+    let of_customer = invoice
+        .submission
+        .as_ref()
+        .map(|submission| SearchKey::Customer(submission.customer.clone()))
+        .into_iter()
+        .flat_map(|key| ledger.index.listings.ids_with(&key, None));
+    invoice
+        .offers_v4()
+        .flat_map(|offer| offer.listed.iter().flatten())
+        .chain(of_customer)
+        .filter(|id| **id != invoice.id)
+        .filter_map(|id| ledger.invoice(id))
+}
+
+/// Returns the other invoices that wait for an operator to split the payment `id` of `holder`.
+pub(super) fn invoices_awaiting_split_v4<'a>(
+    ledger: &'a Ledger,
+    holder: &'a Invoice,
+    id: &Reference,
+) -> impl Iterator<Item = &'a Invoice> + use<'a> {
+    let payment = (holder.id.clone(), id.clone());
+    related_invoices_v4(ledger, holder).filter(move |invoice| invoice.awaits_split_v4(&payment))
+}
+
+fn offer_v4<'a>(
+    ledger: &'a Ledger,
+    holder: &InvoiceId,
+    id: &Reference,
+) -> Option<&'a SharedPayment> {
+    ledger
+        .invoice(holder)?
+        .offers_v4()
+        .find(|offer| offer.id == *id)
+}
+
+/// Puts an invoice into REVIEW until an operator splits this payment. Returns false, and
+/// changes nothing, if the invoice is unknown or nothing is due on it.
+fn review_for_split_v4(ledger: &mut Ledger, id: &InvoiceId, payment: &RecordedPayment) -> bool {
+    if ledger
+        .invoice(id)
+        .is_none_or(|invoice| invoice.balance_v4().due == 0)
+    {
+        return false;
+    }
+    ledger.with_existing_invoice(id, |cx, invoice| {
+        change_money_v4(cx, invoice, MoneyChangeCauseV4::Other, |_, invoice| {
+            let has_failed = invoice.has_failed();
+            let sharing = invoice.change().extension.sharing.get_or_insert_default();
+            sharing.was_failed |= has_failed;
+            if !sharing.questions.contains(payment) && sharing.questions.len() < ENTRIES_MAX {
+                sharing.questions.push(payment.clone());
+            }
+        });
+    });
+    true
+}
+
+/// Ends the invoice's wait for the split of this payment. An invoice that is still open goes on
+/// as before the review.
+fn end_split_review_v4(cx: &mut Context, invoice: &mut InvoiceHandle, payment: &RecordedPayment) {
+    if !invoice.awaits_split_v4(payment) {
+        return;
+    }
+    let extension = &invoice.extension;
+    let stays_failed = extension.sharing.iter().any(|sharing| sharing.was_failed)
+        || extension.order.iter().any(|order| order.caller_retries);
+    let cause = if stays_failed {
+        MoneyChangeCauseV4::Other
+    } else {
+        MoneyChangeCauseV4::Answer
+    };
+    change_money_v4(cx, invoice, cause, |_, invoice| {
+        invoice
+            .change()
+            .change_sharing_v4(|sharing| sharing.questions.retain(|question| question != payment));
+    });
+    invoice.change().reopen_order();
+}
+
+/// Ends the reviews for a payment that has nothing left to split, or that no other invoice
+/// waits for. For example, its excess of 50 was refunded, kept or given away.
+fn end_idle_questions_v4(ledger: &mut Ledger, payment: &RecordedPayment, lists_others: bool) {
+    let (holder, id) = payment;
+    let Some(paid) = ledger.invoice(holder) else {
+        return;
+    };
+    let asked: Vec<_> = invoices_awaiting_split_v4(ledger, paid, id)
+        .map(|invoice| invoice.id.clone())
+        .collect();
+    if !asked.is_empty() && paid.left_of_v4(id) > 0 && (lists_others || paid.excess_v4() > 0) {
+        return;
+    }
+    for other in asked.iter().chain([holder]) {
+        ledger.with_existing_invoice(other, |cx, invoice| {
+            end_split_review_v4(cx, invoice, payment)
+        });
+    }
+    ledger.with_existing_invoice(holder, |_, invoice| {
+        let is_needed =
+            |offer: &SharedPayment| offer.id != *id || lists_others || !offer.shares.is_empty();
+        invoice
+            .change()
+            .change_sharing_v4(|sharing| sharing.offered.retain(is_needed));
+    });
+}
+
+/// Moves a part of a payment to another invoice, as an operator has decided, and ends that
+/// invoice's wait for the split. For example, 50 of a payment of 130 go to the other invoice,
+/// as a transfer with the payment's id.
+///
+/// Without an amount, only the wait ends. A repeat changes nothing. Refuses a payment that
+/// billingd has made, another currency, and more than is left of the payment or unpaid on the
+/// other invoice. Replies with the other invoice's status.
+pub(super) fn split_payment_v4(
+    ledger: &mut Ledger,
+    split: &SplitPayment,
+) -> Result<Reply, Rejection> {
+    let payment = (split.invoice.clone(), split.payment.clone());
+    let share = share_to_record_v4(ledger, split)?;
+    let amount = split.amount.map_or(0, AmountMinor::get);
+    if share.is_some()
+        || ledger
+            .invoice(&split.to)
+            .is_some_and(|invoice| invoice.awaits_split_v4(&payment))
+    {
+        let payment = split.payment.clone();
+        let to = split.to.clone();
+        let what = AuditEvent::PaymentSplit {
+            payment,
+            to,
+            amount,
+        };
+        ledger
+            .cx
+            .append_audit(what, Some(&split.invoice), FencingToken::NONE, None);
+    }
+    if share.is_some() {
+        ledger.with_existing_invoice(&split.invoice, |cx, invoice| {
+            change_money_v4(cx, invoice, MoneyChangeCauseV4::Answer, |_, invoice| {
+                let offer = invoice.change().offer_mut_v4(&split.payment);
+                offer.shares.push((split.to.clone(), amount));
+            });
+        });
+    }
+    ledger.cx.effects.sharing.insert(split.invoice.clone());
+    ledger.with_existing_invoice(&split.to, |cx, invoice| {
+        end_split_review_v4(cx, invoice, &payment);
+        if let Some(share) = &share {
+            record_kind_v4(cx, invoice, share)?;
+
+            invoice
+                .change()
+                .change_sharing_v4(|sharing| sharing.received.push(payment.clone()));
+        }
+        invoice.status_reply()
+    })
+}
+
+/// Checks a split, and returns the transfer to record on the receiving invoice. Returns None if
+/// the split moves no money, or is a repeat.
+fn share_to_record_v4(
+    ledger: &Ledger,
+    split: &SplitPayment,
+) -> Result<Option<RecordEntry>, Rejection> {
+    let invoice = split.invoice.clone();
+    let id = &split.payment;
+    let from = ledger
+        .invoice(&split.invoice)
+        .ok_or(Rejection::NotFound { invoice })?;
+    let entry = from
+        .entry_v4(id)
+        .filter(Entry::is_from_outside)
+        .ok_or_else(|| {
+            invalid(
+                "entry_id",
+                "that of a transfer, or of a payment that billingd has not made",
+            )
+        })?;
+    let to = ledger
+        .invoice(&split.to)
+        .filter(|to| to.id != from.id && to.submission.is_some())
+        .ok_or_else(|| invalid("to_invoice_id", "that of another invoice"))?;
+    let given = offer_v4(ledger, &from.id, id)
+        .into_iter()
+        .flat_map(|offer| &offer.shares)
+        .find(|share| share.0 == to.id)
+        .map_or(0, |share| share.1);
+    let amount = split.amount.map_or(0, AmountMinor::get);
+    if amount == given {
+        return Ok(None);
+    }
+    if given > 0 || to.has_charge(id) || to.entry_v4(id).is_some() {
+        return Err(invalid(
+            "to_invoice_id",
+            "that of an invoice that never had this payment",
+        ));
+    }
+    if entry.currency.or(from.currency_v4()) != to.currency_v4() {
+        return Err(invalid(
+            "to_invoice_id",
+            "that of an invoice in the payment's currency",
+        ));
+    }
+    let most = from.left_of_v4(id).min(to.sums_v4().lacking());
+    if amount > most {
+        let bound = format!("at most {most}, by the payment's rest and the other invoice's");
+        return Err(invalid("amount_minor", bound));
+    }
+    to.check_entry_limit_v4()?;
+    to.next_number()?;
+    let mut share = RecordEntry::new(&to.id, id, EntryKind::Transfer);
+    share.amount = split.amount;
+    share.at = entry.at;
+    share.test = entry.test;
+    Ok(Some(share))
+}
+
+/// Passes the disputes of a split payment on to its shares. The payment's own invoice loses its
+/// part first. A share that an operator has struck returns to that invoice.
+///
+/// For example, the bank takes 100 of 130 back, of which 50 went to another invoice. The first
+/// invoice loses its 80, and the other one 20.
+fn follow_losses_v4(
+    ledger: &mut Ledger,
+    (holder, id): &RecordedPayment,
+    shares: &[(InvoiceId, u64)],
+) {
+    let Some(paid) = ledger.invoice(holder) else {
+        return;
+    };
+    let entries = paid.entries_v4();
+    let mut left = paid
+        .entry_v4(id)
+        .filter(|entry| !entry.struck)
+        .map_or(0, |entry| {
+            paid.amount_of_v4(&entry) - paid.taken_from_v4(&entries, &entry).1
+        });
+    let kind = EntryKind::Dispute {
+        payment: id.clone(),
+    };
+    let disputes: Vec<_> = entries
+        .iter()
+        .filter(|entry| entry.kind == kind)
+        .cloned()
+        .collect();
+    for (to, amount) in shares {
+        let lost = amount.saturating_sub(left);
+        left = left.saturating_sub(*amount);
+        let has_share = ledger.with_existing_invoice(to, |cx, invoice| {
+            lower_share_v4(cx, invoice, id, lost, &disputes)
+        });
+        if !has_share && lost == 0 {
+            ledger.with_existing_invoice(holder, |cx, invoice| {
+                change_money_v4(cx, invoice, MoneyChangeCauseV4::Other, |_, invoice| {
+                    invoice
+                        .change()
+                        .offer_mut_v4(id)
+                        .shares
+                        .retain(|share| share.0 != *to);
+                });
+            });
+        }
+    }
+}
+
+/// Records disputes on a share until they add up to `lost`, or strikes the share if it cannot.
+/// Returns false if the share was struck before.
+fn lower_share_v4(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    id: &Reference,
+    lost: u64,
+    disputes: &[Entry],
+) -> bool {
+    let Some(share) = invoice.entry_v4(id).filter(|entry| !entry.struck) else {
+        return false;
+    };
+    for won in disputes.iter().filter(|dispute| dispute.struck) {
+        strike_with_payment_v4(cx, invoice, &won.id);
+    }
+    let dispute = disputes.iter().rfind(|dispute| !dispute.struck);
+    let recorded = invoice.taken_from_v4(&invoice.entries_v4(), &share).1;
+    let Ok(more) = AmountMinor::new(lost.saturating_sub(recorded)) else {
+        return true;
+    };
+    let is_recorded = dispute
+        .filter(|dispute| invoice.entry_v4(&dispute.id).is_none())
+        .is_some_and(|dispute| {
+            let mut record = RecordEntry::new(&invoice.id, &dispute.id, dispute.kind.clone());
+            record.amount = Some(more);
+            record.at = dispute.at;
+            record_kind_v4(cx, invoice, &record).is_ok()
+        });
+    if !is_recorded {
+        strike_with_payment_v4(cx, invoice, id);
+    }
+    true
+}
+
+fn strike_with_payment_v4(cx: &mut Context, invoice: &mut InvoiceHandle, id: &Reference) {
+    if invoice.entry_v4(id).is_some_and(|entry| !entry.struck)
+        && let Ok(evidence) = Evidence::new("it no longer counts on the invoice of its payment")
+    {
+        change_money_v4(cx, invoice, MoneyChangeCauseV4::Other, |cx, invoice| {
+            remove_entry_v4(cx, invoice, id, &evidence);
+        });
+    }
+}
+
+impl Invoice {
+    fn awaits_split_v4(&self, payment: &RecordedPayment) -> bool {
+        self.extension
+            .sharing
+            .iter()
+            .any(|sharing| sharing.questions.contains(payment))
+    }
+
+    fn currency_v4(&self) -> Option<crate::Currency> {
+        self.submission
+            .as_ref()
+            .map(|submission| submission.currency)
+    }
+
+    /// Returns the money above the debt. Unlike the sum to refund, it includes payments in review.
+    fn excess_v4(&self) -> u64 {
+        let balance = self.balance_v4();
+        balance.paid.saturating_sub(balance.refunded + balance.owed)
+    }
+
+    /// Returns how much of this payment was not refunded, disputed or given to another invoice.
+    fn left_of_v4(&self, id: &Reference) -> u64 {
+        self.entry_v4(id)
+            .filter(|entry| !entry.struck)
+            .map_or(0, |entry| {
+                let (refunded, disputed) = self.taken_from_v4(&self.entries_v4(), &entry);
+                self.amount_of_v4(&entry)
+                    .saturating_sub(refunded + disputed + self.moved_from_v4(id))
+            })
+    }
+
+    fn offer_mut_v4(&mut self, id: &Reference) -> &mut SharedPayment {
+        let offered = &mut self.extension.sharing.get_or_insert_default().offered;
+        let at = offered
+            .iter()
+            .position(|offer| offer.id == *id)
+            .unwrap_or(offered.len());
+        if at == offered.len() {
+            offered.push(SharedPayment {
+                id: id.clone(),
+                listed: None,
+                shares: Vec::new(),
+            });
+        }
+        &mut offered[at]
+    }
+}

@@ -1,0 +1,45 @@
+//! Converts the invoices in memory whose sums an upgrade can change. Any other one, also in the archive,
+//! converts when its money next changes.
+
+use crate::ids::InvoiceId;
+use crate::ledger::Ledger;
+use crate::ledger::money::change::{change_money, follow_one_sum};
+use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::record::state::Phase;
+
+/// Converts the unsettled invoices that have money or a cancellation, in the order of their ids.
+/// An invoice with a new question goes to REVIEW, and its open attempt is withdrawn.
+pub(super) fn convert_unsettled(ledger: &mut Ledger) {
+    let mut ids: Vec<InvoiceId> = ledger
+        .invoices
+        .values()
+        .filter(|invoice| !invoice.is_settled() && !invoice.has_journal() && invoice.has_money_v4())
+        .map(|invoice| invoice.id.clone())
+        .collect();
+    ids.sort_unstable();
+    for id in ids {
+        ledger.with_existing_invoice(&id, |cx, invoice| {
+            invoice.change().open_journal();
+            let is_asked = invoice.review_reason(&invoice.account()).is_some();
+            if is_asked && !matches!(invoice.phase, Phase::Review(_)) {
+                change_money(cx, invoice, MoneyChangeCause::Other, |_, _| {});
+            }
+        });
+    }
+    ledger.cx.effects.sharing.clear();
+    ledger.cx.effects.newly_due.clear();
+}
+
+/// Converts the own invoices in memory whose sums can differ, in the order of their ids.
+pub(crate) fn convert_own_invoices(ledger: &mut Ledger) {
+    let mut ids: Vec<InvoiceId> = ledger
+        .invoices
+        .values()
+        .filter(|invoice| invoice.has_own_charges() && !invoice.is_plain())
+        .map(|invoice| invoice.id.clone())
+        .collect();
+    ids.sort_unstable();
+    for id in ids {
+        ledger.with_existing_invoice(&id, follow_one_sum);
+    }
+}

@@ -1,0 +1,204 @@
+//! Derives an invoice's listing from its stored fields. A node derives the same from an archived
+//! record.
+
+use super::listing::{CustomerKeys, DayAmount, Group, Listing};
+use super::own_names::OwnNames;
+use crate::currency::Currency;
+use crate::day::Day;
+use crate::entry::EntryView;
+use crate::ids::Reference;
+use crate::journal::FactKind;
+use crate::journal_view::Movement;
+use crate::ledger::record::state::Invoice;
+use crate::reply::InvoiceStatus;
+
+impl Listing {
+    /// Derives the listing of an invoice.
+    pub(crate) fn of(invoice: &Invoice) -> Self {
+        let submission = invoice.submission.as_ref();
+        let sequence = submission.map_or(0, |submission| submission.sequence);
+        let charged = invoice.charges.iter().map(|charge| &charge.reference);
+        let amounts = amounts(invoice).or_else(|| awaiting(invoice));
+        Self {
+            sequence: (!invoice.is_lease_only()).then_some(sequence),
+            customer: CustomerKeys::of(invoice),
+            references: charged
+                .chain(invoice.later_payment_ids())
+                .cloned()
+                .collect(),
+            own_names: OwnNames::of(invoice),
+            groups: amounts.map(groups_above_zero).unwrap_or_default(),
+            due_on: submission.map(|submission| Day::of(submission.due_at)),
+            movements: invoice.movements().iter().map(DayAmount::of).collect(),
+            other_money_months: invoice
+                .other_money_changes()
+                .iter()
+                .map(|change| Day::of(change.at).month())
+                .collect(),
+        }
+    }
+}
+
+impl CustomerKeys {
+    pub fn of(invoice: &Invoice) -> Self {
+        let submission = invoice.submission.as_ref();
+        Self {
+            id: submission.map(|submission| submission.customer.clone()),
+            has_undecided_excess: has_undecided_excess(invoice),
+        }
+    }
+}
+
+impl OwnNames {
+    /// Leaves out the invoice's charges. Its other search keys are no reason to leave out a name,
+    /// because an earlier release may have indexed its archived record by the charges alone.
+    pub fn of(invoice: &Invoice) -> Self {
+        if !invoice.has_own_charges() {
+            return Self::default();
+        }
+        let facts = invoice.extension.journal.iter().flatten();
+        let recorded = facts.filter_map(|fact| match &fact.kind {
+            FactKind::Entry(posting) if posting.kind.is_money_in() => Some(&posting.id),
+            _ => None,
+        });
+        let attempts = invoice.slot.attempts().iter();
+        let aliases =
+            attempts.filter_map(|attempt| Some(&attempt.own()?.alias.as_ref()?.provider_id));
+        let tracked = invoice.tracked_payments().iter().map(|payment| &payment.id);
+        let early = invoice.extension.early_news.iter().flatten();
+        let is_charge =
+            |id: &Reference| invoice.charges.iter().any(|charge| charge.reference == *id);
+        let mut payments: Vec<_> = recorded
+            .chain(aliases)
+            .chain(tracked)
+            .chain(early.map(|early| &early.news.payment))
+            .filter(|id| !is_charge(id))
+            .cloned()
+            .collect();
+        payments.sort_unstable();
+        payments.dedup();
+        Self {
+            attempt_last: invoice.slot.number_last().into(),
+            payments: payments.into(),
+        }
+    }
+}
+
+impl DayAmount {
+    fn of(movement: &Movement) -> Self {
+        Self {
+            day: movement.day(),
+            currency: movement.currency,
+            amount: movement.amount,
+            test: movement.test,
+        }
+    }
+}
+
+/// An invoice's currency, and its amounts in the order of [`Group::ALL`].
+type GroupAmounts = (Currency, [u64; Group::ALL.len()]);
+
+fn groups_above_zero((currency, amounts): GroupAmounts) -> Box<[(Currency, Group, u64)]> {
+    Group::ALL
+        .into_iter()
+        .zip(amounts)
+        .filter(|(_, amount)| *amount > 0)
+        .map(|(group, amount)| (currency, group, amount))
+        .collect()
+}
+
+fn amounts(invoice: &Invoice) -> Option<GroupAmounts> {
+    let currency = invoice.submission.as_ref()?.currency;
+    let balance = invoice.balance();
+    let collected = balance.paid.saturating_sub(balance.refunded);
+    // An outside payment has an attempt number, and no terms.
+    let newest = invoice
+        .slot
+        .attempts()
+        .iter()
+        .rfind(|attempt| attempt.terms.is_some());
+    let was_declined = newest.is_some_and(|attempt| attempt.decline.is_some());
+    let due_in = match invoice.status() {
+        InvoiceStatus::Pending if was_declined => Some(Group::Declined),
+        InvoiceStatus::Failed => Some(Group::Declined),
+        InvoiceStatus::Pending
+        | InvoiceStatus::Processing
+        | InvoiceStatus::Charging
+        | InvoiceStatus::Waiting => Some(Group::Open),
+        InvoiceStatus::InDoubt | InvoiceStatus::Review => Some(Group::InDoubt),
+        InvoiceStatus::Paid | InvoiceStatus::Cancelled => None,
+    };
+    let amounts = Group::ALL.map(|group| match group {
+        Group::Collected => collected,
+        Group::CollectedInTest if collected > 0 => collected_in_test(invoice, currency),
+        Group::CollectedInTest => 0,
+        Group::Open | Group::Declined | Group::InDoubt if due_in == Some(group) => balance.due,
+        Group::Open | Group::Declined | Group::InDoubt => 0,
+        Group::ToRefund if balance.to_refund > 0 && is_refund_unsure(invoice) => 0,
+        Group::ToRefund => balance.to_refund,
+        Group::Gap => balance.gap,
+        Group::Awaiting => 0,
+    });
+    Some((currency, amounts))
+}
+
+fn is_refund_unsure(invoice: &Invoice) -> bool {
+    let account = invoice.account();
+    invoice.guesses_excess(&account)
+        || account.is_cancelled_debt_paid()
+        || invoice.is_own_excess_unsure()
+}
+
+fn awaiting(invoice: &Invoice) -> Option<GroupAmounts> {
+    if !invoice.awaits_debt() || !invoice.has_balance() {
+        return None;
+    }
+    let entries = invoice.entry_views();
+    let waiting = entries
+        .iter()
+        .filter(|entry| !entry.struck && entry.kind.payment().is_none());
+    let currency = waiting.clone().find_map(|entry| entry.currency)?;
+    let waiting = waiting.filter(|entry| entry.currency.is_none_or(|named| named == currency));
+    let mut amounts = [0; Group::ALL.len()];
+    amounts[Group::Awaiting as usize] = waiting.map(|entry| entry.amount).sum();
+    Some((currency, amounts))
+}
+
+fn collected_in_test(invoice: &Invoice, currency: Currency) -> u64 {
+    let mut entries = invoice.entry_views();
+    entries.retain(|entry| !entry.struck && entry.currency == Some(currency));
+    let left_of = |payment: &EntryView| {
+        let returns = entries
+            .iter()
+            .filter(|entry| entry.kind.payment() == Some(&payment.id));
+        let gone = payment.moved + returns.map(|entry| entry.amount).sum::<u64>();
+        payment.amount.saturating_sub(gone)
+    };
+    let payments = entries
+        .iter()
+        .filter(|entry| entry.test && entry.kind.is_money_in());
+    payments.map(left_of).sum()
+}
+
+/// Whether the invoice has money above its debt that is neither refunded nor given to another
+/// invoice. False for a PAID or CANCELLED invoice.
+fn has_undecided_excess(invoice: &Invoice) -> bool {
+    !invoice.charges.is_empty() && !invoice.is_settled() && {
+        let balance = invoice.balance();
+        balance.paid > balance.refunded + balance.owed
+    }
+}
+
+impl Invoice {
+    /// Returns the provider's ids of the payments that were first recorded without one. Leaves out
+    /// the attempts of release 6, because their archived records are indexed already.
+    fn later_payment_ids(&self) -> impl Iterator<Item = &Reference> {
+        self.slot
+            .attempts()
+            .iter()
+            .filter(|attempt| attempt.extension.began_at.is_some())
+            .filter_map(|attempt| attempt.own()?.alias.as_ref())
+            .map(|alias| &alias.provider_id)
+            .chain(self.joined_payments().into_iter().map(|(second, _)| second))
+    }
+}

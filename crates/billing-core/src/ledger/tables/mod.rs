@@ -1,0 +1,21 @@
+//! Holds the invoices, and indexes, hashes, stores and checks them. Decides no command.
+//!
+//! - `invoice_table.rs` holds the invoices, the paid ones in the form of `packed.rs`.
+//! - `lending.rs` lends one to a rule, and updates the indexes of `index.rs` afterwards.
+//! - `listing.rs`, `derive_listing.rs`, `listings.rs` and `own_names.rs` keep the search keys and sums.
+//! - `hashes.rs` computes the state hash, by which replicas are compared.
+//! - `snapshot.rs` writes and reads snapshots. `archive.rs` moves old invoices out of memory.
+//! - `invariants.rs` checks that the state is consistent.
+
+pub(super) mod archive;
+mod derive_listing;
+mod hashes;
+pub(super) mod index;
+mod invariants;
+pub(super) mod invoice_table;
+mod lending;
+pub(super) mod listing;
+mod listings;
+mod own_names;
+pub(super) mod packed;
+pub(super) mod snapshot;

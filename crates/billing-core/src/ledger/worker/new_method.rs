@@ -1,0 +1,73 @@
+//! Restarts a declined invoice when its customer has a payment method that it has not tried.
+
+use crate::audit::AuditEvent;
+use crate::collection::TriedMethods;
+use crate::command::RetryWithNewMethod;
+use crate::ids::{Evidence, FencingToken, WallTime};
+use crate::ledger::record::context::Context;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Invoice, Phase};
+use crate::limits::{NEW_METHOD_AWAITED_MS, TRIED_METHODS_MAX};
+use crate::order::{Order, OrderStage};
+use crate::rejection::Rejection;
+use crate::reply::Reply;
+
+/// Makes the invoice due with its whole schedule, if it awaits a new method and has not tried
+/// this one. Replies with its status in any case.
+///
+/// For example, an expired card has left 80 FAILED, and the customer saves another card a week
+/// later.
+pub(crate) fn retry_with_new_method(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    retry: &RetryWithNewMethod,
+) -> Result<Reply, Rejection> {
+    let tried = invoice.awaits_new_method(cx.wall_latest());
+    if tried.is_none_or(|tried| tried.methods.contains(&retry.method)) {
+        return invoice.status_reply();
+    }
+    let reason = Evidence::new("the customer has another payment method").ok();
+    let what = if invoice.phase == Phase::Failed {
+        AuditEvent::Requeued { reason }
+    } else {
+        AuditEvent::RetriedNow { reason }
+    };
+    let changed = invoice.change();
+    changed.set_phase(Phase::Ready);
+    changed.retries = 0;
+    changed.next_try = cx.scalars.now;
+    changed.extension.early_attempts = None;
+    changed.extension.unpaid = None;
+    if let Some(tried) = &mut changed.extension.tried_methods {
+        tried.methods.push(retry.method.clone());
+    }
+    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    invoice.status_reply()
+}
+
+impl Invoice {
+    /// Returns the methods tried so far, if a new one may restart the invoice at the time `wall`.
+    ///
+    /// None may after money has gone back, after an operator's finding about the last attempt, or in
+    /// place of a method that a call has named.
+    pub(crate) fn awaits_new_method(&self, wall: WallTime) -> Option<&TriedMethods> {
+        let tried = self.extension.tried_methods.as_deref()?;
+        let is_declined = self
+            .extension
+            .unpaid
+            .is_some_and(|last| last.cause.concerns_method());
+        let is_idle = matches!(self.phase, Phase::Ready | Phase::Failed)
+            && !self.is_leased()
+            && self.unresolved_attempt().is_none();
+        let follows_default = |order: &Order| {
+            order.is_default && !order.caller_retries && order.stage == OrderStage::Answered
+        };
+        let awaits = is_declined
+            && is_idle
+            && tried.declined_at.ms_until(wall) < NEW_METHOD_AWAITED_MS
+            && tried.methods.len() < TRIED_METHODS_MAX
+            && self.extension.order.as_deref().is_none_or(follows_default)
+            && !self.needs_operator_to_restart();
+        awaits.then_some(tried)
+    }
+}
