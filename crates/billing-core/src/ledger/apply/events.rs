@@ -12,6 +12,7 @@ use crate::audit::NotedChange;
 use crate::event_view::{EventEntryView, EventInvoiceView};
 use crate::ids::{InvoiceId, Reference};
 use crate::ledger::Ledger;
+use crate::ledger::own_charge::invoice::events::{all_entries, event_view_of};
 use crate::ledger::record::context::{Addition, ToldChange};
 use crate::ledger::record::state::Invoice;
 
@@ -86,11 +87,11 @@ impl Ledger {
             let is_untouched =
                 std::ptr::eq(&*before.invoice, &*after) && before.to_refund == to_refund;
             // One event covers the status and the sums, but each changed entry needs its own.
-            if is_untouched || (!told.is_empty() && after.all_entries(is_named)) {
+            if is_untouched || (!told.is_empty() && all_entries(&after, is_named)) {
                 return changes;
             }
-            let before = before.invoice.event_view(before.to_refund);
-            let after = after.event_view(to_refund);
+            let before = event_view_of(&before.invoice, before.to_refund);
+            let after = event_view_of(&after, to_refund);
             let unnamed = after
                 .entries
                 .iter()

@@ -81,18 +81,18 @@ pub(crate) fn note_new_payer(cx: &Context, invoice: &mut InvoiceHandle) {
     }
 }
 
-impl Invoice {
-    /// Whether its schedule is suspended, and it has stayed open only for the application's look-up.
-    pub(crate) fn is_suspended_for_look_up(&self) -> bool {
-        self.phase == Phase::Ready
-            && self.extension.suspended.is_some()
-            && self.slot.attempts().iter().any(Attempt::has_look_up)
-    }
+/// Whether its schedule is suspended, and it has stayed open only for the application's look-up.
+pub(crate) fn is_suspended_for_look_up(invoice: &Invoice) -> bool {
+    invoice.phase == Phase::Ready
+        && invoice.extension.suspended.is_some()
+        && invoice.slot.attempts().iter().any(Attempt::has_look_up)
+}
 
-    /// Whether its cancellation is recorded, and waits for the application's look-up.
-    pub(crate) fn awaits_look_up_to_cancel(&self) -> bool {
-        self.is_cancelled()
-            && self.has_withdrawn_attempt()
-            && self.unresolved_attempt().is_some_and(Attempt::has_look_up)
-    }
+/// Whether its cancellation is recorded, and waits for the application's look-up.
+pub(crate) fn awaits_look_up_to_cancel(invoice: &Invoice) -> bool {
+    invoice.is_cancelled()
+        && invoice.has_withdrawn_attempt()
+        && invoice
+            .unresolved_attempt()
+            .is_some_and(Attempt::has_look_up)
 }

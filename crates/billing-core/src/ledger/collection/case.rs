@@ -5,6 +5,7 @@
 use billing_leases::Attempt;
 
 use super::deferrals::own_due_at;
+use super::matters::{asks_for_total, awaits_payment_for_version, open_matter};
 use super::workers::{Workers, running_workers};
 use crate::collection::{Collection, PersonReason, UnpaidCause};
 use crate::debt::StopReason;
@@ -32,12 +33,12 @@ pub(crate) fn case_of(
     if invoice.indexed.settled.is_some() || invoice.is_lease_only() {
         return None;
     }
-    if let Some(reason) = invoice.open_matter() {
+    if let Some(reason) = open_matter(invoice) {
         return Some(Collection::NeedsPerson(reason));
     }
     let is_deferred = invoice.deferred_until() > wall
         && invoice.unresolved_attempt().is_none()
-        && !(cx.has(Addition::DeferredQuestions) && invoice.awaits_answer());
+        && !(cx.has(Addition::DeferredQuestions) && awaits_answer(invoice));
     let case = match invoice.phase {
         Phase::Paid | Phase::Cancelled => None,
         Phase::Review(_) => Some(Collection::NeedsPerson(PersonReason::Question)),
@@ -57,7 +58,7 @@ pub(crate) fn case_of(
         case,
         Some(Collection::Running | Collection::AwaitsApplication)
     );
-    if needs_nobody && invoice.awaits_payment_for_version() {
+    if needs_nobody && awaits_payment_for_version(invoice) {
         return Some(Collection::NeedsPerson(PersonReason::InvoiceChanged));
     }
     case
@@ -80,7 +81,7 @@ fn own_case(cx: &Context, invoice: &Invoice, wall: WallTime) -> Collection {
         }
         None => running_case(invoice, wall).reason(),
     };
-    if let Some(reason) = invoice.obstacle(wall).or(overdue) {
+    if let Some(reason) = obstacle_of(invoice, wall).or(overdue) {
         return Collection::NeedsPerson(reason);
     }
     if invoice.is_leased() || looked_up.is_some() {
@@ -114,13 +115,13 @@ fn open_case(cx: &Context, invoice: &Invoice, workers: &Workers<'_>, wall: WallT
         return Collection::NotDue { due_at };
     }
     if attempt.is_none() && invoice.waits_for_order() {
-        let lacks_method = invoice.lasting_obstacle() == Some(PersonReason::NoMethod);
+        let lacks_method = lasting_obstacle(invoice) == Some(PersonReason::NoMethod);
         if lacks_method && cx.has(Addition::MissingMethods) {
             return Collection::NeedsPerson(PersonReason::NoMethod);
         }
         return application_case(invoice, wall);
     }
-    if let Some(reason) = invoice.obstacle(wall) {
+    if let Some(reason) = obstacle_of(invoice, wall) {
         return Collection::NeedsPerson(reason);
     }
     let wait_ms = cx.scalars.now.ms_until(invoice.chargeable_from());
@@ -134,7 +135,7 @@ fn open_case(cx: &Context, invoice: &Invoice, workers: &Workers<'_>, wall: WallT
     if is_held && workers.lack_for(invoice) == Some(PersonReason::NoWorker) {
         return Collection::NeedsPerson(PersonReason::NoWorker);
     }
-    if invoice.is_leased() || attempt.is_some() || invoice.awaits_other_payment() {
+    if invoice.is_leased() || attempt.is_some() || awaits_other_payment(invoice) {
         return running_case(invoice, wall);
     }
     // A worker may keep its session and claim nothing, or give the invoice back without a word.
@@ -204,7 +205,7 @@ fn failed_case(invoice: &Invoice, wall: WallTime) -> Collection {
         && invoice.retries < REQUEST_DECLINES_MAX
     {
         // Each call restarts the application's week, and no call removes a lasting obstacle.
-        let obstacle = invoice.lasting_obstacle();
+        let obstacle = lasting_obstacle(invoice);
         return obstacle.map_or_else(|| application_case(invoice, wall), Collection::NeedsPerson);
     }
     let is_returned = invoice.extension.awaits_retry.is_some()
@@ -212,7 +213,7 @@ fn failed_case(invoice: &Invoice, wall: WallTime) -> Collection {
     let reason = if is_returned {
         Some(PersonReason::MoneyReturned)
     } else {
-        invoice.lasting_obstacle()
+        lasting_obstacle(invoice)
     };
     Collection::NeedsPerson(reason.unwrap_or(PersonReason::Failed))
 }
@@ -222,7 +223,7 @@ fn application_case(invoice: &Invoice, wall: WallTime) -> Collection {
     let since = invoice
         .not_before()
         .max(invoice.extension.called_at.unwrap_or_default());
-    if invoice.is_refused_for_long(wall) {
+    if is_refused_for_long(invoice, wall) {
         Collection::NeedsPerson(PersonReason::BeginRefused)
     } else if since.ms_until(wall) >= APPLICATION_AWAITED_MS {
         Collection::NeedsPerson(PersonReason::ApplicationSilent)
@@ -231,57 +232,61 @@ fn application_case(invoice: &Invoice, wall: WallTime) -> Collection {
     }
 }
 
-impl Invoice {
-    /// Returns since when only the customer can help an invoice with this reason. None: the merchant
-    /// must act, as when the provider refuses the request itself.
-    pub(crate) fn awaits_customer_since(&self, reason: PersonReason) -> Option<WallTime> {
-        let unpaid = self.extension.unpaid.filter(|_| reason.awaits_customer())?;
-        match unpaid.cause {
-            UnpaidCause::NoMethod | UnpaidCause::MethodBlocked => Some(unpaid.since),
-            // Until its last attempt, the invoice has needed no person.
-            UnpaidCause::Declined
-            | UnpaidCause::LackOfFunds
-            | UnpaidCause::AuthenticationNeeded
-            | UnpaidCause::MethodCondemned => attempted_or_due_at(self).max(Some(unpaid.since)),
-            _ => None,
-        }
+/// Returns since when only the customer can help an invoice with this reason. None: the merchant
+/// must act, as when the provider refuses the request itself.
+pub(crate) fn awaits_customer_since(invoice: &Invoice, reason: PersonReason) -> Option<WallTime> {
+    let unpaid = invoice
+        .extension
+        .unpaid
+        .filter(|_| reason.awaits_customer())?;
+    match unpaid.cause {
+        UnpaidCause::NoMethod | UnpaidCause::MethodBlocked => Some(unpaid.since),
+        // Until its last attempt, the invoice has needed no person.
+        UnpaidCause::Declined
+        | UnpaidCause::LackOfFunds
+        | UnpaidCause::AuthenticationNeeded
+        | UnpaidCause::MethodCondemned => attempted_or_due_at(invoice).max(Some(unpaid.since)),
+        _ => None,
     }
+}
 
-    /// Returns why further attempts are unlikely to succeed before a person has acted.
-    fn obstacle(&self, wall: WallTime) -> Option<PersonReason> {
-        let is_held_up = self.extension.unpaid.is_some_and(|unpaid| {
-            // The wait for a look-up can be longer than a day, and has a limit of its own.
-            let is_temporary = unpaid.cause == UnpaidCause::Temporary
-                && !self.unresolved_attempt().is_some_and(Attempt::has_look_up);
-            let held_up_ms = unpaid.held_up_since.map_or(0, |since| since.ms_until(wall));
-            held_up_ms >= OTHER_PAYMENT_AWAITED_MS
-                || (is_temporary && unpaid.since.ms_until(wall) >= STALLED_AFTER_MS)
-        });
-        let is_kept = self
-            .slot
-            .lease()
-            .is_some_and(|lease| lease.granted_wall.ms_until(wall) >= STALLED_AFTER_MS);
-        if is_held_up || is_kept {
-            return Some(PersonReason::Stalled);
-        }
-        self.lasting_obstacle()
+/// Returns why further attempts are unlikely to succeed before a person has acted.
+fn obstacle_of(invoice: &Invoice, wall: WallTime) -> Option<PersonReason> {
+    let is_held_up = invoice.extension.unpaid.is_some_and(|unpaid| {
+        // The wait for a look-up can be longer than a day, and has a limit of its own.
+        let is_temporary = unpaid.cause == UnpaidCause::Temporary
+            && !invoice
+                .unresolved_attempt()
+                .is_some_and(Attempt::has_look_up);
+        let held_up_ms = unpaid.held_up_since.map_or(0, |since| since.ms_until(wall));
+        held_up_ms >= OTHER_PAYMENT_AWAITED_MS
+            || (is_temporary && unpaid.since.ms_until(wall) >= STALLED_AFTER_MS)
+    });
+    let is_kept = invoice
+        .slot
+        .lease()
+        .is_some_and(|lease| lease.granted_wall.ms_until(wall) >= STALLED_AFTER_MS);
+    if is_held_up || is_kept {
+        return Some(PersonReason::Stalled);
     }
+    lasting_obstacle(invoice)
+}
 
-    /// Whether it is held, or asks for its total. Until a person has answered, the customer cannot be
-    /// told what to pay.
-    fn awaits_answer(&self) -> bool {
-        self.lasting_obstacle() == Some(PersonReason::Held) || self.asks_for_total(&self.account())
-    }
+/// Whether it is held, or asks for its total. Until a person has answered, the customer cannot be
+/// told what to pay.
+fn awaits_answer(invoice: &Invoice) -> bool {
+    lasting_obstacle(invoice) == Some(PersonReason::Held)
+        || asks_for_total(invoice, &invoice.account())
+}
 
-    fn lasting_obstacle(&self) -> Option<PersonReason> {
-        lasting_reason(self.extension.unpaid?.cause)
-    }
+fn lasting_obstacle(invoice: &Invoice) -> Option<PersonReason> {
+    lasting_reason(invoice.extension.unpaid?.cause)
+}
 
-    fn awaits_other_payment(&self) -> bool {
-        let cause = self.extension.unpaid.map(|unpaid| unpaid.cause);
-        cause == Some(UnpaidCause::OtherPaymentRunning)
-            || self.extension.stop_reason == Some(StopReason::PaymentRunning)
-    }
+fn awaits_other_payment(invoice: &Invoice) -> bool {
+    let cause = invoice.extension.unpaid.map(|unpaid| unpaid.cause);
+    cause == Some(UnpaidCause::OtherPaymentRunning)
+        || invoice.extension.stop_reason == Some(StopReason::PaymentRunning)
 }
 
 /// Returns the reason for which this cause needs a person at once, if it does.
@@ -303,30 +308,28 @@ pub(super) fn lasting_reason(cause: UnpaidCause) -> Option<PersonReason> {
     }
 }
 
-impl Invoice {
-    /// Returns the refusals of its newest calls, unless the ledger has come to agree with them.
-    pub(crate) fn refused_begins(&self) -> Option<&RefusedBegins> {
-        let refused = self.extension.refused_begins.as_deref()?;
-        let stands = match &refused.cause {
-            BeginRefusal::OtherAmount(amount) => amount.get() != self.balance().due,
-            BeginRefusal::OtherDebt(debt) => self.debt().as_ref() != Some(debt),
-            BeginRefusal::Outdated { .. } | BeginRefusal::Paused => true,
-        };
-        stands.then_some(refused)
-    }
+/// Returns the refusals of its newest calls, unless the ledger has come to agree with them.
+pub(crate) fn standing_refusals(invoice: &Invoice) -> Option<&RefusedBegins> {
+    let refused = invoice.extension.refused_begins.as_deref()?;
+    let stands = match &refused.cause {
+        BeginRefusal::OtherAmount(amount) => amount.get() != invoice.balance().due,
+        BeginRefusal::OtherDebt(debt) => invoice.debt().as_ref() != Some(debt),
+        BeginRefusal::Outdated { .. } | BeginRefusal::Paused => true,
+    };
+    stands.then_some(refused)
+}
 
-    /// Whether its calls have been refused for a day. After a single refusal that time is a week,
-    /// as for silence, because one instance may have read old data.
-    fn is_refused_for_long(&self, wall: WallTime) -> bool {
-        self.refused_begins().is_some_and(|refused| {
-            let patience_ms = if refused.is_repeated {
-                BEGINS_REFUSED_MS
-            } else {
-                APPLICATION_AWAITED_MS
-            };
-            refused.since.ms_until(wall) >= patience_ms
-        })
-    }
+/// Whether its calls have been refused for a day. After a single refusal that time is a week,
+/// as for silence, because one instance may have read old data.
+fn is_refused_for_long(invoice: &Invoice, wall: WallTime) -> bool {
+    standing_refusals(invoice).is_some_and(|refused| {
+        let patience_ms = if refused.is_repeated {
+            BEGINS_REFUSED_MS
+        } else {
+            APPLICATION_AWAITED_MS
+        };
+        refused.since.ms_until(wall) >= patience_ms
+    })
 }
 
 pub(crate) fn attempted_or_due_at(invoice: &Invoice) -> Option<WallTime> {

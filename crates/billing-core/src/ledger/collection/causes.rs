@@ -148,7 +148,7 @@ fn note_cause(
         since: same.map_or(wall, |unpaid| unpaid.since),
         held_up_since: is_passing.then_some(held_up_since.unwrap_or(wall)),
     });
-    changed.note_tried_method(cause, method, wall);
+    note_tried_method(changed, cause, method, wall);
 }
 
 /// Stores the cause of a settled attempt's decline. If the attempt was for another amount than
@@ -203,34 +203,37 @@ fn note_retry(cx: &Context, invoice: &mut InvoiceHandle) {
     }
 }
 
-impl Invoice {
-    /// Notes a method that has not paid. A bank's decline without one ends the wait for a new
-    /// method, because its sender does not try any.
-    ///
-    /// The wait begins again with a bank's decline or with another method, and not when a gate
-    /// finds once more that the same method is blocked or removed.
-    fn note_tried_method(&mut self, cause: UnpaidCause, method: Option<&MethodId>, wall: WallTime) {
-        if !cause.concerns_method() {
-            return;
+/// Notes a method that has not paid. A bank's decline without one ends the wait for a new
+/// method, because its sender does not try any.
+///
+/// The wait begins again with a bank's decline or with another method, and not when a gate
+/// finds once more that the same method is blocked or removed.
+fn note_tried_method(
+    invoice: &mut Invoice,
+    cause: UnpaidCause,
+    method: Option<&MethodId>,
+    wall: WallTime,
+) {
+    if !cause.concerns_method() {
+        return;
+    }
+    let Some(method) = method else {
+        if cause.is_bank_decline() {
+            invoice.extension.tried_methods = None;
         }
-        let Some(method) = method else {
-            if cause.is_bank_decline() {
-                self.extension.tried_methods = None;
-            }
-            return;
-        };
-        let tried = self.extension.tried_methods.get_or_insert_with(|| {
-            Box::new(TriedMethods {
-                methods: Vec::new(),
-                declined_at: wall,
-            })
-        });
-        let is_new = !tried.methods.contains(method);
-        if is_new && tried.methods.len() < TRIED_METHODS_MAX {
-            tried.methods.push(method.clone());
-        }
-        if is_new || cause.is_bank_decline() {
-            tried.declined_at = wall;
-        }
+        return;
+    };
+    let tried = invoice.extension.tried_methods.get_or_insert_with(|| {
+        Box::new(TriedMethods {
+            methods: Vec::new(),
+            declined_at: wall,
+        })
+    });
+    let is_new = !tried.methods.contains(method);
+    if is_new && tried.methods.len() < TRIED_METHODS_MAX {
+        tried.methods.push(method.clone());
+    }
+    if is_new || cause.is_bank_decline() {
+        tried.declined_at = wall;
     }
 }

@@ -7,106 +7,101 @@ use billing_account::{Account, keeps_nothing};
 use crate::collection::PersonReason;
 use crate::command::{PaymentStatus, ReportPayment};
 use crate::ledger::money::next_step::step_outside_review;
+use crate::ledger::money::unrecorded::open_unrecorded_news;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::order::UncheckedRepeats;
 use crate::own_payment::EarlyNews;
 use crate::rule;
 
-impl Invoice {
-    /// Returns why a person must look at the invoice in any status, even if it is PAID. A review
-    /// comes first, unless it only waits for the dispute.
-    pub(crate) fn open_matter(&self) -> Option<PersonReason> {
-        let repeats = self.unchecked_repeats();
-        let finding = self
-            .extension
-            .has_finding
-            .filter(|()| !matches!(self.phase, Phase::Review(_)));
-        let failed_refunds = self.extension.failed_refunds.as_ref();
-        let has_unrecorded = !self.unrecorded_news().is_empty();
-        let account = self.has_journal().then(|| self.account());
-        let sum = account.as_ref().and_then(|account| account.sums.own);
-        let is_overpaid = sum.is_some_and(|sum| sum.open < 0);
-        let is_one_too_many = self.has_pending_payment() && (self.is_settled() || is_overpaid);
-        has_unrecorded
-            .then_some(PersonReason::UnrecordedNews)
-            .or(account
-                .as_ref()
-                .and_then(|account| self.money_matter(account)))
-            .or(self
-                .asks_about_early_news()
-                .then_some(PersonReason::Question))
-            .or(is_one_too_many.then_some(PersonReason::PendingPayment))
-            .or(self
-                .asks_about_version()
-                .then_some(PersonReason::InvoiceChanged))
-            .or(self
-                .asks_about_look_up()
-                .then_some(PersonReason::NoPaymentFound))
-            .or(repeats.map(|_| PersonReason::RepeatDiffers))
-            .or(finding.map(|()| PersonReason::ReconcileFinding))
-            .or(failed_refunds.map(|_| PersonReason::RefundFailed))
-            .or(self.has_late_return().then_some(PersonReason::LateReturn))
-            .or(account.and_then(|account| self.open_sum_matter(&account)))
-    }
+/// Returns why a person must look at the invoice in any status, even if it is PAID. A review
+/// comes first, unless it only waits for the dispute.
+pub(crate) fn open_matter(invoice: &Invoice) -> Option<PersonReason> {
+    let repeats = repeats_to_check(invoice);
+    let finding = invoice
+        .extension
+        .has_finding
+        .filter(|()| !matches!(invoice.phase, Phase::Review(_)));
+    let failed_refunds = invoice.extension.failed_refunds.as_ref();
+    let has_unrecorded = !open_unrecorded_news(invoice).is_empty();
+    let account = invoice.has_journal().then(|| invoice.account());
+    let sum = account.as_ref().and_then(|account| account.sums.own);
+    let is_overpaid = sum.is_some_and(|sum| sum.open < 0);
+    let is_one_too_many = invoice.has_pending_payment() && (invoice.is_settled() || is_overpaid);
+    has_unrecorded
+        .then_some(PersonReason::UnrecordedNews)
+        .or(account
+            .as_ref()
+            .and_then(|account| money_matter(invoice, account)))
+        .or(asks_about_early_news(invoice).then_some(PersonReason::Question))
+        .or(is_one_too_many.then_some(PersonReason::PendingPayment))
+        .or(asks_about_version(invoice).then_some(PersonReason::InvoiceChanged))
+        .or(invoice
+            .asks_about_look_up()
+            .then_some(PersonReason::NoPaymentFound))
+        .or(repeats.map(|_| PersonReason::RepeatDiffers))
+        .or(finding.map(|()| PersonReason::ReconcileFinding))
+        .or(failed_refunds.map(|_| PersonReason::RefundFailed))
+        .or(has_late_return(invoice).then_some(PersonReason::LateReturn))
+        .or(account.and_then(|account| open_sum_matter(invoice, &account)))
+}
 
-    /// Returns the reason for the open sum of a PAID or CANCELLED own invoice. Both have one advice.
-    fn open_sum_matter(&self, account: &Account) -> Option<PersonReason> {
-        let is_open = self.is_settled() && account.sums.uncollected() > 0;
-        if !is_open || !rule!(PaidInvoiceChangeIsListed) {
-            None
-        } else if self.phase == Phase::Cancelled && account.has_lost_money() {
-            Some(PersonReason::LateReturn)
-        } else {
-            Some(PersonReason::InvoiceChanged)
-        }
+/// Returns the reason for the open sum of a PAID or CANCELLED own invoice. Both have one advice.
+fn open_sum_matter(invoice: &Invoice, account: &Account) -> Option<PersonReason> {
+    let is_open = invoice.is_settled() && account.sums.uncollected() > 0;
+    if !is_open || !rule!(PaidInvoiceChangeIsListed) {
+        None
+    } else if invoice.phase == Phase::Cancelled && account.has_lost_money() {
+        Some(PersonReason::LateReturn)
+    } else {
+        Some(PersonReason::InvoiceChanged)
     }
+}
 
-    fn money_matter(&self, account: &Account) -> Option<PersonReason> {
-        let is_asked = matches!(self.phase, Phase::Review(_))
-            && !account.awaits_dispute()
-            && !self.asks_only_about_version();
-        // A FAILED invoice is listed for its own reason.
-        let asks_total = self.phase != Phase::Failed && self.asks_for_total(account);
-        let is_asked_early =
-            !matches!(self.phase, Phase::Review(_)) && step_outside_review(account).is_some();
-        if is_asked || asks_total || is_asked_early || account.balance.gap > 0 {
-            Some(PersonReason::Question)
-        } else if !account.book.open_disputes.is_empty() {
-            Some(PersonReason::OpenDispute)
-        } else {
-            None
-        }
+fn money_matter(invoice: &Invoice, account: &Account) -> Option<PersonReason> {
+    let is_asked = matches!(invoice.phase, Phase::Review(_))
+        && !account.awaits_dispute()
+        && !asks_only_about_version(invoice);
+    // A FAILED invoice is listed for its own reason.
+    let asks_total = invoice.phase != Phase::Failed && asks_for_total(invoice, account);
+    let is_asked_early =
+        !matches!(invoice.phase, Phase::Review(_)) && step_outside_review(account).is_some();
+    if is_asked || asks_total || is_asked_early || account.balance.gap > 0 {
+        Some(PersonReason::Question)
+    } else if !account.book.open_disputes.is_empty() {
+        Some(PersonReason::OpenDispute)
+    } else {
+        None
     }
+}
 
-    /// Whether a CANCELLED invoice still lacks money that it had kept, and no person has given that
-    /// money up.
-    pub(crate) fn has_late_return(&self) -> bool {
-        self.phase == Phase::Cancelled
-            && self.extension.kept_before_return.is_some_and(|kept| {
-                let account = self.account();
-                account.is_cancelled_by_operator()
-                    && account.balance.owed < kept.min(account.sums.whole)
-            })
-    }
+/// Whether a CANCELLED invoice still lacks money that it had kept, and no person has given that
+/// money up.
+pub(crate) fn has_late_return(invoice: &Invoice) -> bool {
+    invoice.phase == Phase::Cancelled
+        && invoice.extension.kept_before_return.is_some_and(|kept| {
+            let account = invoice.account();
+            account.is_cancelled_by_operator()
+                && account.balance.owed < kept.min(account.sums.whole)
+        })
+}
 
-    pub(crate) fn unchecked_repeats(&self) -> Option<&UncheckedRepeats> {
-        self.extension.repeats.as_ref()?.unchecked.as_ref()
-    }
+pub(crate) fn repeats_to_check(invoice: &Invoice) -> Option<&UncheckedRepeats> {
+    invoice.extension.repeats.as_ref()?.unchecked.as_ref()
+}
 
-    /// Whether the question about a version waits until the review has ended, as in release 7.
-    fn defers_version_question(&self) -> bool {
-        matches!(self.phase, Phase::Review(_)) && !self.has_one_sum()
-    }
+/// Whether the question about a version waits until the review has ended, as in release 7.
+fn defers_version_question(invoice: &Invoice) -> bool {
+    matches!(invoice.phase, Phase::Review(_)) && !invoice.has_one_sum()
+}
 
-    /// Whether the kept news must not wait for a Begin. Either it has named an attempt that a restore
-    /// has lost, or it shows a payment of a cancelled invoice, for which no Begin will come.
-    fn asks_about_early_news(&self) -> bool {
-        let Some(kept) = &self.extension.early_news else {
-            return false;
-        };
-        let is_paid = || kept.iter().any(|early| has_money_left(&early.news, kept));
-        self.slot.number_last() > 0 || (self.phase == Phase::Cancelled && is_paid())
-    }
+/// Whether the kept news must not wait for a Begin. Either it has named an attempt that a restore
+/// has lost, or it shows a payment of a cancelled invoice, for which no Begin will come.
+fn asks_about_early_news(invoice: &Invoice) -> bool {
+    let Some(kept) = &invoice.extension.early_news else {
+        return false;
+    };
+    let is_paid = || kept.iter().any(|early| has_money_left(&early.news, kept));
+    invoice.slot.number_last() > 0 || (invoice.phase == Phase::Cancelled && is_paid())
 }
 
 /// Whether this is a success, and the kept news does not show that all of its amount was refunded.
@@ -132,39 +127,37 @@ fn has_money_left(news: &ReportPayment, kept: &[EarlyNews]) -> bool {
     amount.is_none_or(|amount| amount.get() != refunds.values().sum::<u64>())
 }
 
-impl Invoice {
-    /// Whether a person must decide about a version that does not count. While a payment runs, that
-    /// question comes after all others: see [`Invoice::awaits_payment_for_version`].
-    pub(crate) fn asks_about_version(&self) -> bool {
-        self.next_debt().is_some()
-            && !self.defers_version_question()
-            && match self.phase {
-                Phase::Paid => !self.is_version_accepted() && rule!(PaidInvoiceChangeIsListed),
-                Phase::Ready | Phase::Failed => !self.may_be_charged(),
-                Phase::Cancelled => !self.is_cancelled(),
-                Phase::Review(_) => !self.is_version_accepted(),
-            }
-    }
+/// Whether a person must decide about a version that does not count. While a payment runs, that
+/// question comes after all others: see [`awaits_payment_for_version`].
+pub(crate) fn asks_about_version(invoice: &Invoice) -> bool {
+    invoice.next_debt().is_some()
+        && !defers_version_question(invoice)
+        && match invoice.phase {
+            Phase::Paid => !invoice.is_version_accepted() && rule!(PaidInvoiceChangeIsListed),
+            Phase::Ready | Phase::Failed => !invoice.may_be_charged(),
+            Phase::Cancelled => !invoice.is_cancelled(),
+            Phase::Review(_) => !invoice.is_version_accepted(),
+        }
+}
 
-    /// Whether that is the only question besides an excess, whose sum the answer may change.
-    pub(crate) fn asks_only_about_version(&self) -> bool {
-        self.asks_about_version()
-            && self.unresolved_attempt().is_none()
-            && self.share_question().is_none()
-            && self.account().questions.is_empty()
-    }
+/// Whether that is the only question besides an excess, whose sum the answer may change.
+pub(crate) fn asks_only_about_version(invoice: &Invoice) -> bool {
+    asks_about_version(invoice)
+        && invoice.unresolved_attempt().is_none()
+        && invoice.share_question().is_none()
+        && invoice.account().questions.is_empty()
+}
 
-    /// Whether a version names another customer or currency than the running payment is for.
-    pub(crate) fn awaits_payment_for_version(&self) -> bool {
-        self.next_debt().is_some() && self.has_one_sum() && !self.is_cancelled()
-    }
+/// Whether a version names another customer or currency than the running payment is for.
+pub(crate) fn awaits_payment_for_version(invoice: &Invoice) -> bool {
+    invoice.next_debt().is_some() && invoice.has_one_sum() && !invoice.is_cancelled()
+}
 
-    /// Whether a person must state the total: a worker has found no plain history, or the books have
-    /// differed for an hour.
-    pub(crate) fn asks_for_total(&self, account: &Account) -> bool {
-        self.books().is_some_and(|books| {
-            let is_decided = account.book.total.is_some() || keeps_nothing(&account.book);
-            !is_decided || (books.has_lasted && self.books_differ(account))
-        })
-    }
+/// Whether a person must state the total: a worker has found no plain history, or the books have
+/// differed for an hour.
+pub(crate) fn asks_for_total(invoice: &Invoice, account: &Account) -> bool {
+    invoice.books().is_some_and(|books| {
+        let is_decided = account.book.total.is_some() || keeps_nothing(&account.book);
+        !is_decided || (books.has_lasted && invoice.books_differ(account))
+    })
 }

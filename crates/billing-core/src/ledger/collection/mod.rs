@@ -8,5 +8,5 @@
 pub(super) mod case;
 pub(super) mod causes;
 pub(super) mod deferrals;
-mod matters;
+pub(super) mod matters;
 pub(super) mod workers;

@@ -3,6 +3,7 @@
 
 use billing_leases::{Attempt, Proof};
 
+use super::journal::open_journal;
 use crate::audit::AuditEvent;
 use crate::collection::UnpaidCause;
 use crate::debt::Owner;
@@ -16,22 +17,24 @@ use crate::order::{Order, OrderStage};
 use crate::reply::{AttemptState, ReviewReason};
 use crate::rule;
 
-impl Invoice {
-    /// Whether a dispute, a strike, an operator's "not charged" or its row has left every restart
-    /// of the invoice to an operator.
-    pub(crate) fn needs_operator_to_restart(&self) -> bool {
-        // An outside payment has an attempt number, and no terms.
-        let newest = self.slot.attempts().iter().rfind(|own| own.terms.is_some());
-        if newest.is_some_and(|attempt| matches!(attempt.proof, Some(Proof::Person { .. }))) {
-            return true;
-        }
-        let account = self.account();
-        let row = self.extension.row.as_ref();
-        account.has_lost_money()
-            || account.is_stopped_by_loss
-            || !account.book.open_disputes.is_empty()
-            || row.is_some_and(|row| row.closed_by.is_some() || row.closing.is_some())
+/// Whether a dispute, a strike, an operator's "not charged" or its row has left every restart
+/// of the invoice to an operator.
+pub(crate) fn needs_operator_to_restart(invoice: &Invoice) -> bool {
+    // An outside payment has an attempt number, and no terms.
+    let newest = invoice
+        .slot
+        .attempts()
+        .iter()
+        .rfind(|own| own.terms.is_some());
+    if newest.is_some_and(|attempt| matches!(attempt.proof, Some(Proof::Person { .. }))) {
+        return true;
     }
+    let account = invoice.account();
+    let row = invoice.extension.row.as_ref();
+    account.has_lost_money()
+        || account.is_stopped_by_loss
+        || !account.book.open_disputes.is_empty()
+        || row.is_some_and(|row| row.closed_by.is_some() || row.closing.is_some())
 }
 
 /// Forgets the declines that another amount due makes obsolete, and requeues an invoice that
@@ -61,7 +64,7 @@ pub(crate) fn forget_amount_refusals(
     if newest.and_then(decline_cause) == Some(UnpaidCause::AmountRefused)
         && changed.phase == Phase::Failed
         && changed.owner() != Some(Owner::Api)
-        && !changed.needs_operator_to_restart()
+        && !needs_operator_to_restart(changed)
     {
         close_invoice(
             cx,
@@ -135,7 +138,7 @@ pub(crate) fn reopen_contradicted_attempt(cx: &mut Context, invoice: &mut Invoic
     };
     let changed = invoice.change();
     // The journal lets the invoice return to PAID or CANCELLED after the answer.
-    changed.open_journal();
+    open_journal(changed);
     changed.slot.reopen_contradicted(number, cx.scalars.now);
     *invoice.attempt_extension().wait_after_decline = wait;
     if !matches!(invoice.phase, Phase::Review(_)) {

@@ -8,6 +8,7 @@ use billing_account::{Account, Line};
 
 use super::change::{append_facts, change_money};
 use super::entries::{check_entry, record_entry, record_kind};
+use super::journal::check_room;
 use super::status::MoneyChangeCause;
 use crate::command::RecordEntry;
 use crate::debt::Awaited;
@@ -89,7 +90,7 @@ pub(crate) fn confirm_early_entry(
         let bound = "that of an entry with an amount in the currency of a stated debt";
         return Err(invalid("reference", bound));
     }
-    invoice.check_room()?;
+    check_room(invoice)?;
     let entry = id.clone();
     append_facts(
         cx,

@@ -6,10 +6,10 @@ use billing_account::Account;
 use billing_leases::Attempt;
 
 use super::additions::cancels_credited;
-use super::journal::{append_fact, follow_journal};
+use super::journal::{append_fact, follow_journal, open_journal};
 use super::one_sum::adopt_one_sum;
-use super::status::{MoneyChangeCause, decide_status, suspend_schedule};
-use super::waivers::give_up_with_cancellation;
+use super::status::{MoneyChangeCause, decide_status, review_reason, suspend_schedule};
+use super::waivers::{asks_about_cancellation, give_up_with_cancellation};
 use crate::audit::AuditEvent;
 use crate::command::CancelDebt;
 use crate::debt::{Awaited, StopReason};
@@ -19,7 +19,7 @@ use crate::journal::FactKind;
 use crate::ledger::attempt::attempts::look_up_in_ms;
 use crate::ledger::attempt::invoices::{check_not_charged, review_if_unanswered};
 use crate::ledger::attempt::payments::close_object;
-use crate::ledger::attempt::unsent::withdraw_unsent;
+use crate::ledger::attempt::unsent::{awaits_look_up_to_cancel, withdraw_unsent};
 use crate::ledger::lease::holders::end_lease_by_command;
 use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -27,20 +27,18 @@ use crate::ledger::record::state::{Invoice, Phase};
 use crate::rejection::Rejection;
 use crate::reply::{AttemptState, Reply, ReviewReason};
 
-impl Invoice {
-    /// Whether a cancellation needs a withdrawn attempt, because the provider object of an ended
-    /// attempt can still be paid, as in the customer's browser. Refuses if the numbers are used up.
-    pub(crate) fn needs_withdrawal(&self) -> Result<bool, Rejection> {
-        let is_needed = self.unresolved_attempt().is_none()
-            && self.last_terms().is_some()
-            && matches!(self.phase, Phase::Ready | Phase::Failed)
-            && self.charges.is_empty()
-            && self.uncancelled_object().is_some();
-        if is_needed {
-            self.next_number()?;
-        }
-        Ok(is_needed)
+/// Whether a cancellation needs a withdrawn attempt, because the provider object of an ended
+/// attempt can still be paid, as in the customer's browser. Refuses if the numbers are used up.
+pub(crate) fn needs_withdrawal(invoice: &Invoice) -> Result<bool, Rejection> {
+    let is_needed = invoice.unresolved_attempt().is_none()
+        && invoice.last_terms().is_some()
+        && matches!(invoice.phase, Phase::Ready | Phase::Failed)
+        && invoice.charges.is_empty()
+        && invoice.uncancelled_object().is_some();
+    if is_needed {
+        invoice.next_number()?;
     }
+    Ok(is_needed)
 }
 
 /// Cancels an invoice like `withdraw_invoice`, and stores the worker's reason. With
@@ -57,7 +55,7 @@ pub(crate) fn cancel_debt(
     // A worker's reason must not replace an operator's decision.
     let was_open = invoice.phase != Phase::Cancelled && !invoice.account().is_given_up();
     let reply = withdraw_invoice(cx, invoice, debt)?;
-    if was_open && !invoice.ignores_cancellation(debt) {
+    if was_open && !ignores_cancellation(invoice, debt) {
         invoice.change().extension.stop_reason = debt.stop_reason;
     }
     Ok(reply)
@@ -75,14 +73,14 @@ pub(crate) fn cancel_invoice(
 ) -> Result<Reply, Rejection> {
     let is_repeat = invoice.phase == Phase::Cancelled
         && !cancels_credited(cx, invoice)
-        && !invoice.asks_about_cancellation();
-    if is_repeat || invoice.awaits_look_up_to_cancel() || invoice.ignores_cancellation(debt) {
+        && !asks_about_cancellation(invoice);
+    if is_repeat || awaits_look_up_to_cancel(invoice) || ignores_cancellation(invoice, debt) {
         return invoice.status_reply();
     }
-    if !invoice.is_in_review_for_row_alone() {
+    if !is_in_review_for_row_alone(invoice) {
         check_not_charged(invoice)?;
     }
-    invoice.change().open_journal();
+    open_journal(invoice.change());
     suspend_schedule(cx, invoice);
     if let Some(number) = withdraw_unsent(cx, invoice) {
         end_lease_by_command(cx, invoice);
@@ -96,7 +94,7 @@ pub(crate) fn cancel_invoice(
     invoice.change().set_phase(Phase::Cancelled);
     close_object(cx, invoice);
     end_lease_by_command(cx, invoice);
-    if invoice.review_reason(&account).is_some() {
+    if review_reason(invoice, &account).is_some() {
         decide_status(cx, invoice, &account, MoneyChangeCause::Other);
     }
     invoice.status_reply()
@@ -116,11 +114,11 @@ pub(crate) fn withdraw_invoice(
     withdraw: &CancelDebt,
 ) -> Result<Reply, Rejection> {
     let id = &withdraw.cancel.invoice;
-    if invoice.ignores_cancellation(withdraw) {
+    if ignores_cancellation(invoice, withdraw) {
         return invoice.status_reply();
     }
-    if invoice.needs_withdrawal()? {
-        invoice.change().open_journal();
+    if needs_withdrawal(invoice)? {
+        open_journal(invoice.change());
         suspend_schedule(cx, invoice);
         let number = invoice.change().slot.add_withdrawn(id, cx.lease_time())?;
         return request_withdrawal(cx, invoice, withdraw, number);
@@ -149,7 +147,7 @@ pub(crate) fn withdraw_invoice(
             });
         }
     }
-    invoice.change().open_journal();
+    open_journal(invoice.change());
     suspend_schedule(cx, invoice);
     invoice.change().slot.withdraw();
     request_withdrawal(cx, invoice, withdraw, number)
@@ -212,22 +210,20 @@ fn give_up_rest(
     follow_journal(cx, invoice)
 }
 
-impl Invoice {
-    /// Whether this is an older worker's word that the row is closed or not due, for an invoice that
-    /// follows the readings of its row.
-    fn ignores_cancellation(&self, debt: &CancelDebt) -> bool {
-        debt.stop_reason == Some(StopReason::RowClosed) && self.books().is_some()
-    }
+/// Whether this is an older worker's word that the row is closed or not due, for an invoice that
+/// follows the readings of its row.
+fn ignores_cancellation(invoice: &Invoice, debt: &CancelDebt) -> bool {
+    debt.stop_reason == Some(StopReason::RowClosed) && invoice.books().is_some()
+}
 
-    /// Whether something is due, and only a question about a row keeps the invoice in REVIEW. Its
-    /// payments are then not in question.
-    fn is_in_review_for_row_alone(&self) -> bool {
-        let is_about_row = matches!(
-            self.phase,
-            Phase::Review(ReviewReason::RowRaised | ReviewReason::VoidRow)
-        );
-        is_about_row && self.unresolved_attempt().is_none() && self.balance().due > 0
-    }
+/// Whether something is due, and only a question about a row keeps the invoice in REVIEW. Its
+/// payments are then not in question.
+fn is_in_review_for_row_alone(invoice: &Invoice) -> bool {
+    let is_about_row = matches!(
+        invoice.phase,
+        Phase::Review(ReviewReason::RowRaised | ReviewReason::VoidRow)
+    );
+    is_about_row && invoice.unresolved_attempt().is_none() && invoice.balance().due > 0
 }
 
 /// Whether the attempt can wait days for its pending payment or its look-up.

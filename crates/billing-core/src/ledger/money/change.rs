@@ -5,10 +5,13 @@ use billing_account::{Account, Question};
 
 use super::after_attempt::{after_attempt, forget_amount_refusals};
 use super::early_entries::match_early_entries;
-use super::journal::{append_fact, append_from, follow_journal};
+use super::journal::{append_fact, append_from, follow_journal, open_journal};
 use super::one_sum::{adopt_one_sum, is_to_convert};
-use super::payers::answer_payer_questions;
-use super::status::{MoneyChangeCause, decide_status};
+use super::payers::{answer_payer_questions, asks_about_payer};
+use super::status::{
+    MoneyChangeCause, decide_status, is_in_review_for_lost_change, is_stopped_by_loss,
+    needs_operator, review_reason,
+};
 use crate::audit::AuditEvent;
 use crate::journal::{Fact, FactKind, Origin};
 use crate::ledger::attempt::ends::{end_request, withdraw_outdated};
@@ -76,34 +79,32 @@ pub(crate) fn append_facts(
     invoice.status_reply()
 }
 
-impl Invoice {
-    /// Whether the provider proves the debt: the newest attempt of the lost log has asked this
-    /// customer for exactly the amount due, and no worker has cancelled it. An invoice with an
-    /// entry or a correction has no proof, because that may be newer than the attempt.
-    ///
-    /// For example, 50 of 80 were declined after a lost transfer of 30. A new transfer of 30 also
-    /// leaves 50 due, but only 20 are owed.
-    fn explains_lost_change(&self, account: &Account) -> bool {
-        let Some((debt, change)) = self.submission.as_ref().zip(account.lost_change()) else {
-            return false;
-        };
-        let is_corrected = self.stated().is_some_and(|stated| stated.revision > 1);
-        if is_corrected || !account.book.lines.is_empty() {
-            return false;
+/// Whether the provider proves the debt: the newest attempt of the lost log has asked this
+/// customer for exactly the amount due, and no worker has cancelled it. An invoice with an
+/// entry or a correction has no proof, because that may be newer than the attempt.
+///
+/// For example, 50 of 80 were declined after a lost transfer of 30. A new transfer of 30 also
+/// leaves 50 due, but only 20 are owed.
+fn explains_lost_change(invoice: &Invoice, account: &Account) -> bool {
+    let Some((debt, change)) = invoice.submission.as_ref().zip(account.lost_change()) else {
+        return false;
+    };
+    let is_corrected = invoice.stated().is_some_and(|stated| stated.revision > 1);
+    if is_corrected || !account.book.lines.is_empty() {
+        return false;
+    }
+    match &change.kind {
+        LostChangeKind::Unpaid {
+            customer,
+            amount,
+            currency,
+        } => {
+            *customer == debt.customer
+                && *currency == debt.currency
+                && amount.get() == account.balance.due
         }
-        match &change.kind {
-            LostChangeKind::Unpaid {
-                customer,
-                amount,
-                currency,
-            } => {
-                *customer == debt.customer
-                    && *currency == debt.currency
-                    && amount.get() == account.balance.due
-            }
-            LostChangeKind::Cancelled
-            | LostChangeKind::DebitRefused
-            | LostChangeKind::Unsettled => false,
+        LostChangeKind::Cancelled | LostChangeKind::DebitRefused | LostChangeKind::Unsettled => {
+            false
         }
     }
 }
@@ -119,17 +120,17 @@ pub(crate) fn change_money(
     let before = invoice.balance();
     let due_before = before.due;
     let was_open = invoice.is_open();
-    invoice.change().open_journal();
+    open_journal(invoice.change());
     adopt_one_sum(cx, invoice);
-    let was_stopped = invoice.is_stopped_by_loss();
+    let was_stopped = is_stopped_by_loss(invoice);
     let asked_about_refund = matches!(invoice.phase, Phase::Review(_))
         && invoice
             .account()
             .asked(Question::RefundPurpose)
             .next()
             .is_some();
-    let was_waiting = invoice.is_in_review_for_lost_change()
-        || (matches!(invoice.phase, Phase::Review(_)) && invoice.asks_about_payer());
+    let was_waiting = is_in_review_for_lost_change(invoice)
+        || (matches!(invoice.phase, Phase::Review(_)) && asks_about_payer(invoice));
     change(cx, invoice);
     answer_payer_questions(cx, invoice);
     let is_first_statement = invoice.awaits_debt() && invoice.submission.is_some();
@@ -145,7 +146,7 @@ pub(crate) fn change_money(
     // The ledger compares a sign with the debt only once: as soon as it has both.
     let is_sign = |fact: &Fact| matches!(fact.kind, FactKind::LostChangeFound(_));
     let is_new_sign = invoice.journal().last().is_some_and(is_sign);
-    if (is_new_sign || is_first_statement) && invoice.explains_lost_change(&account) {
+    if (is_new_sign || is_first_statement) && explains_lost_change(invoice, &account) {
         let due = account.balance.due;
         append_from(
             cx,
@@ -163,7 +164,7 @@ pub(crate) fn change_money(
         cx.effects.newly_due.push(invoice.id.clone());
     }
     let is_outdated =
-        due != due_before || invoice.has_closed_row() || invoice.review_reason(&account).is_some();
+        due != due_before || invoice.has_closed_row() || review_reason(invoice, &account).is_some();
     if is_outdated && rule!(ChangedAmountWithdrawsAttempt) {
         withdraw_outdated(cx, invoice);
         close_object(cx, invoice);
@@ -172,13 +173,13 @@ pub(crate) fn change_money(
     // starts no charge, though.
     let is_strike = |fact: &Fact| matches!(fact.kind, FactKind::Struck { .. });
     let is_answered = asked_about_refund && !invoice.journal().last().is_some_and(is_strike);
-    let cause = if is_answered && invoice.review_reason(&account).is_none() {
+    let cause = if is_answered && review_reason(invoice, &account).is_none() {
         MoneyChangeCause::Correction
     } else {
         cause
     };
     let is_correction = cause == MoneyChangeCause::Correction;
-    let has_wait_ended = was_waiting && invoice.review_reason(&account).is_none();
+    let has_wait_ended = was_waiting && review_reason(invoice, &account).is_none();
     let cause = if has_wait_ended && !is_correction {
         MoneyChangeCause::WaitEnded
     } else {
@@ -221,8 +222,8 @@ fn has_row_returned(invoice: &Invoice, account: &Account) -> bool {
     account.stop_reason().is_some()
         && !account.is_closed_by_row()
         && (invoice.phase != Phase::Cancelled
-            || invoice.needs_operator(account)
-            || invoice.review_reason(account).is_some())
+            || needs_operator(invoice, account)
+            || review_reason(invoice, account).is_some())
 }
 
 /// Notes for `follow_shared_payments` that the money of an invoice with shared payments or a

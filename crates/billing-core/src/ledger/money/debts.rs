@@ -7,7 +7,7 @@ use billing_account::Question;
 use super::after_attempt::forget_amount_refusals;
 use super::awaited::admit_early_entries;
 use super::change::{append_facts, change_money};
-use super::journal::append_fact;
+use super::journal::{append_fact, check_room};
 use super::status::MoneyChangeCause;
 use crate::command::{StateDebt, SubmitInvoice};
 use crate::debt::{FormerPayer, Owner, Stated, StopReason};
@@ -15,7 +15,7 @@ use crate::ids::CustomerId;
 use crate::journal::FactKind;
 use crate::ledger::attempt::ends::{end_request, withdraw_outdated};
 use crate::ledger::attempt::invoices::{check_not_charged, check_same_bill, store_submission};
-use crate::ledger::attempt::payments::close_object;
+use crate::ledger::attempt::payments::{close_object, pin_amounts};
 use crate::ledger::attempt::unsent::note_new_payer;
 use crate::ledger::lease::holders::held_by_other;
 use crate::ledger::record::context::Context;
@@ -69,7 +69,7 @@ fn state_amount(
     if debt.owner == Owner::Source {
         return Err(invalid("owner", "OPERATOR or API: a source reports rows"));
     }
-    let is_confirmed = invoice.is_corrected_by(debt);
+    let is_confirmed = is_corrected_by(invoice, debt);
     let reply = apply_statement(cx, invoice, debt)?;
     let open_amount_at = match (kind, reply == UNCHANGED) {
         (StatedAmount::Open, false) => Some(cx.wall_earliest()),
@@ -85,7 +85,7 @@ fn state_amount(
         invoice.change().extension.stated_by_request = None;
     }
     admit_early_entries(cx, invoice);
-    if invoice.has_journal() && invoice.is_corrected_by(debt) {
+    if invoice.has_journal() && is_corrected_by(invoice, debt) {
         confirm_debt(cx, invoice);
     }
     if debt.owner == Owner::Api && !invoice.is_settled() {
@@ -158,9 +158,9 @@ pub(crate) fn apply_statement(
         cx.effects.newly_due.push(invoice.id.clone());
         return Ok(store_debt(cx, invoice, submit));
     };
-    invoice.check_owner(debt.owner)?;
-    let is_free = invoice.is_untouched() && stated.owner != Owner::Api && debt.owner != Owner::Api;
-    let may_correct = invoice.is_corrected_by(debt) || is_free;
+    check_owner(invoice, debt.owner)?;
+    let is_free = is_untouched(invoice) && stated.owner != Owner::Api && debt.owner != Owner::Api;
+    let may_correct = is_corrected_by(invoice, debt) || is_free;
     // The same id for another customer is often a mistake: two systems use the same numbers.
     let has_payer =
         known.customer == submit.customer || debt.former_customer.as_ref() == Some(&known.customer);
@@ -186,9 +186,9 @@ pub(crate) fn store_correction(
     before: &Submission,
     submit: &SubmitInvoice,
 ) -> Result<Reply, Rejection> {
-    invoice.check_room()?;
+    check_room(invoice)?;
     if before.customer != submit.customer {
-        let former = invoice.former_payers_after(&submit.customer)?;
+        let former = former_payers_after(invoice, &submit.customer)?;
         invoice.change().extension.former_payers = Some(former);
     }
     cx.effects.newly_due.push(invoice.id.clone());
@@ -198,7 +198,7 @@ pub(crate) fn store_correction(
         has_due_date: submit.due_at.map(|_| true).or(stated.has_due_date),
         ..stated
     });
-    if invoice.is_untouched() {
+    if is_untouched(invoice) {
         return Ok(store_debt(cx, invoice, submit));
     }
     correct_late(cx, invoice, before, submit);
@@ -242,7 +242,7 @@ fn check_correctable(
         && account.asked(Question::MaybeSubtracted).next().is_some();
     let is_cancelled =
         invoice.phase == Phase::Cancelled || (account.is_given_up() && !is_credit_asked);
-    if is_cancelled && (debt.owner == Owner::Api || !invoice.is_untouched()) {
+    if is_cancelled && (debt.owner == Owner::Api || !is_untouched(invoice)) {
         return Err(Rejection::WrongStatus {
             invoice: invoice.id.clone(),
             status: invoice.status(),
@@ -302,7 +302,7 @@ fn correct_late(
         MoneyChangeCause::Other
     };
     change_money(cx, invoice, cause, |cx, invoice| {
-        invoice.change().pin_amounts(before.amount);
+        pin_amounts(invoice.change(), before.amount);
         store_debt(cx, invoice, submit);
         withdraw_outdated(cx, invoice);
         close_object(cx, invoice);
@@ -330,70 +330,71 @@ fn correct_late(
     }
 }
 
-impl Invoice {
-    /// Whether the statement is a deliberate correction by a sender who may make one. An operator
-    /// also corrects the total of own charges, because their application may run no worker.
-    fn is_corrected_by(&self, debt: &StateDebt) -> bool {
-        let is_by_operator = debt.owner == Owner::Operator && debt.correct_attempted;
-        self.stated().is_some_and(|stated| debt.replaces(stated))
-            || (is_by_operator && self.has_own_charges())
-    }
+/// Whether the statement is a deliberate correction by a sender who may make one. An operator
+/// also corrects the total of own charges, because their application may run no worker.
+fn is_corrected_by(invoice: &Invoice, debt: &StateDebt) -> bool {
+    let is_by_operator = debt.owner == Owner::Operator && debt.correct_attempted;
+    invoice.stated().is_some_and(|stated| debt.replaces(stated))
+        || (is_by_operator && invoice.has_own_charges())
+}
 
-    /// Refuses a table's command on an application's invoice, and an application's on a table's.
-    pub(crate) fn check_owner(&self, sender: Owner) -> Result<(), Rejection> {
-        match (self.owner(), sender) {
-            // Only a worker that reads the row knows whether it is still owed.
-            (Some(Owner::Source), Owner::Api) => {
-                Err(invalid("source", "unset: a table has this invoice"))
-            }
-            (Some(Owner::Api), Owner::Source) => Err(invalid(
-                "invoice_id",
-                "one that no application has charged through the HTTP API",
-            )),
-            _ => Ok(()),
+/// Refuses a table's command on an application's invoice, and an application's on a table's.
+pub(crate) fn check_owner(invoice: &Invoice, sender: Owner) -> Result<(), Rejection> {
+    match (invoice.owner(), sender) {
+        // Only a worker that reads the row knows whether it is still owed.
+        (Some(Owner::Source), Owner::Api) => {
+            Err(invalid("source", "unset: a table has this invoice"))
         }
+        (Some(Owner::Api), Owner::Source) => Err(invalid(
+            "invoice_id",
+            "one that no application has charged through the HTTP API",
+        )),
+        _ => Ok(()),
     }
+}
 
-    /// Returns the invoice's former customers as they will be once `next` is its customer. Refuses
-    /// the change if there would be too many, because the ledger must not forget one.
-    ///
-    /// For example, Ana's debt of 80 goes to Ben, and Ana then pays it in the shop. A worker must
-    /// find her payment before it charges Ben.
-    fn former_payers_after(&self, next: &CustomerId) -> Result<Vec<FormerPayer>, Rejection> {
-        let mut former = self.extension.former_payers.clone().unwrap_or_default();
-        former.retain(|payer| payer.customer != *next);
-        if former.len() >= FORMER_PAYERS_MAX {
-            return Err(invalid(
-                "customer_id",
-                "a former payer: this invoice has had too many",
-            ));
-        }
-        if let (Some(submission), Some(owner)) = (&self.submission, self.owner()) {
-            let customer = submission.customer.clone();
-            former.push(FormerPayer { customer, owner });
-        }
-        Ok(former)
+/// Returns the invoice's former customers as they will be once `next` is its customer. Refuses
+/// the change if there would be too many, because the ledger must not forget one.
+///
+/// For example, Ana's debt of 80 goes to Ben, and Ana then pays it in the shop. A worker must
+/// find her payment before it charges Ben.
+fn former_payers_after(
+    invoice: &Invoice,
+    next: &CustomerId,
+) -> Result<Vec<FormerPayer>, Rejection> {
+    let mut former = invoice.extension.former_payers.clone().unwrap_or_default();
+    former.retain(|payer| payer.customer != *next);
+    if former.len() >= FORMER_PAYERS_MAX {
+        return Err(invalid(
+            "customer_id",
+            "a former payer: this invoice has had too many",
+        ));
     }
+    if let (Some(submission), Some(owner)) = (&invoice.submission, invoice.owner()) {
+        let customer = submission.customer.clone();
+        former.push(FormerPayer { customer, owner });
+    }
+    Ok(former)
+}
 
-    /// Whether the invoice has never had an attempt, and has no charge request and no fact about
-    /// its money other than a cancellation.
-    pub(crate) fn is_untouched(&self) -> bool {
-        let is_about_money = |kind: &FactKind| match kind {
-            FactKind::Entry(_) => true,
-            FactKind::RowReported(row) => row.closed_by.is_some(),
-            _ => false,
-        };
-        let has_money = match &self.extension.journal {
-            Some(journal) => journal.iter().any(|fact| is_about_money(&fact.kind)),
-            None => self.has_balance(),
-        };
-        let extension = &self.extension;
-        self.slot.number_last() == 0
-            && !has_money
-            && !self.has_pending_payment()
-            && extension.order.is_none()
-            && extension.sharing.is_none()
-    }
+/// Whether the invoice has never had an attempt, and has no charge request and no fact about
+/// its money other than a cancellation.
+pub(crate) fn is_untouched(invoice: &Invoice) -> bool {
+    let is_about_money = |kind: &FactKind| match kind {
+        FactKind::Entry(_) => true,
+        FactKind::RowReported(row) => row.closed_by.is_some(),
+        _ => false,
+    };
+    let has_money = match &invoice.extension.journal {
+        Some(journal) => journal.iter().any(|fact| is_about_money(&fact.kind)),
+        None => invoice.has_balance(),
+    };
+    let extension = &invoice.extension;
+    invoice.slot.number_last() == 0
+        && !has_money
+        && !invoice.has_pending_payment()
+        && extension.order.is_none()
+        && extension.sharing.is_none()
 }
 
 /// Refuses a new charge with `NotDue` while the invoice is postponed because a payment from

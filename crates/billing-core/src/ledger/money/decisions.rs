@@ -5,14 +5,14 @@ use billing_account::{Account, Line, Question};
 use super::additions::keeps_each_late_payment;
 use super::change::{append_facts, change_money};
 use super::entries::record_outcome;
-use super::journal::{append_fact, follow_journal, new_fact};
+use super::journal::{append_fact, check_room, follow_journal, new_fact};
 use super::payers::count_payment;
-use super::status::MoneyChangeCause;
+use super::status::{MoneyChangeCause, is_in_review_for_lost_change};
 use crate::audit::AuditEvent;
 use crate::command::{Charged, ResolveCharge};
 use crate::ids::{FencingToken, Reference};
 use crate::journal::{FactKind, Origin};
-use crate::ledger::attempt::payments::ReportedAttempt;
+use crate::ledger::attempt::payments::{ReportedAttempt, attempt_paid_by};
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::rejection::{Rejection, invalid};
@@ -30,7 +30,7 @@ pub(crate) fn resolve_struck(
 ) -> Result<(), Rejection> {
     let id = &charged.reference;
     let keyed = ReportedAttempt::resolved(resolve.key.number);
-    let made_by = invoice.attempt_paid_by(id, Some(keyed));
+    let made_by = attempt_paid_by(invoice, id, Some(keyed));
     let account = invoice.account();
     let line = account.book.line(id);
     if line.is_some_and(|line| line.posting.share_of.is_some()) {
@@ -45,7 +45,7 @@ pub(crate) fn resolve_struck(
             "that of a payment which is not struck: undo its strike",
         ));
     }
-    invoice.check_room()?;
+    check_room(invoice)?;
     let undone = FactKind::Undone {
         position: struck_at as u32,
     };
@@ -89,7 +89,7 @@ pub(crate) fn accept_payments(
     if invoice.share_question().is_some()
         || account.asks_about_row()
         || account.is_money_unsure
-        || invoice.is_in_review_for_lost_change()
+        || is_in_review_for_lost_change(invoice)
         || invoice.extension.awaited_void_row.is_some()
         || is_asked(Question::OtherDebt)
         || is_asked(Question::MaybeSubtracted)
@@ -169,7 +169,7 @@ pub(crate) fn explain_refund(
             )),
         };
     };
-    invoice.check_room()?;
+    check_room(invoice)?;
     let purposes = &account.purposes;
     let returned = if was_gift {
         purposes.below_most.by(line)
@@ -201,7 +201,7 @@ pub(crate) fn accept_new_rules(
     if !invoice.has_journal() || invoice.account().rule_change.is_none() {
         return invoice.status_reply();
     }
-    invoice.check_room()?;
+    check_room(invoice)?;
     cx.append_audit(
         AuditEvent::NewRulesAccepted,
         Some(&invoice.id),
@@ -227,7 +227,7 @@ pub(crate) fn accept_other_customer(
         let bound = "that of a payment which is not struck: undo its strike";
         return Err(invalid("reference", bound));
     }
-    invoice.check_room()?;
+    check_room(invoice)?;
     change_money(cx, invoice, MoneyChangeCause::Payment, |cx, invoice| {
         let payment = line.id().clone();
         let accepted = FactKind::OtherCustomerAccepted { payment };

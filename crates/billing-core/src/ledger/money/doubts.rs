@@ -15,11 +15,9 @@ use crate::own_payment::ReturnDates;
 use crate::rule;
 use crate::time_range::TimeRange;
 
-impl Invoice {
-    /// Whether the entry has no date of its own.
-    pub(crate) fn has_assumed_date(&self, account: &Account, line: &Line) -> bool {
-        account.book.has_assumed_date(&self.journal(), line)
-    }
+/// Whether the entry has no date of its own.
+pub(crate) fn has_assumed_date(invoice: &Invoice, account: &Account, line: &Line) -> bool {
+    account.book.has_assumed_date(&invoice.journal(), line)
 }
 
 /// Raises the questions that follow when this entry of an own invoice is recorded or struck. The
@@ -60,8 +58,8 @@ pub(crate) fn doubt_money_back(cx: &mut Context, invoice: &mut InvoiceHandle, id
         .line(id)
         .filter(|line| line.void.is_none() && BackKind::of_line(line).is_some())
     {
-        for reversed in invoice.reversals_without_entry(book) {
-            invoice.suspect_reversal(line.id(), reversed);
+        for reversed in reversals_without_entry(invoice, book) {
+            suspect_reversal(invoice, line.id(), reversed);
         }
         doubt_unclear_reversal(cx, invoice, id);
     }
@@ -144,7 +142,7 @@ pub(crate) fn doubt_unclear_reversal(
     invoice: &mut InvoiceHandle,
     id: &Reference,
 ) {
-    if invoice.direction_of(id).is_none() && !invoice.account().doubts(id) {
+    if direction_of(invoice, id).is_none() && !invoice.account().doubts(id) {
         let entry = id.clone();
         let doubt = Doubt::UnclearReversal;
         append_from(
@@ -156,80 +154,78 @@ pub(crate) fn doubt_unclear_reversal(
     }
 }
 
-impl InvoiceHandle {
-    /// Notes that a reversal at this time may be about the entry `id`, although it names another id.
-    /// That decides nothing: the entry is unclear, unless it has taken its money after the reversal.
-    pub(crate) fn suspect_reversal(&mut self, id: &Reference, reversal: TimeRange) {
-        let until_then = TimeRange {
-            last: reversal.last,
-            ..TimeRange::UNKNOWN
-        };
-        let mut dates = self.return_dates(id);
-        dates.reversed = Some(until_then.newer(dates.reversed));
-        self.store_return_dates(dates);
-    }
+/// Notes that a reversal at this time may be about the entry `id`, although it names another id.
+/// That decides nothing: the entry is unclear, unless it has taken its money after the reversal.
+pub(crate) fn suspect_reversal(invoice: &mut InvoiceHandle, id: &Reference, reversal: TimeRange) {
+    let until_then = TimeRange {
+        last: reversal.last,
+        ..TimeRange::UNKNOWN
+    };
+    let mut dates = dates_of_return(invoice, id);
+    dates.reversed = Some(until_then.newer(dates.reversed));
+    store_return_dates(invoice, dates);
+}
 
-    pub(crate) fn store_return_dates(&mut self, dates: ReturnDates) {
-        let all = self.change().extension.return_dates.get_or_insert_default();
-        all.retain(|known| known.id != dates.id);
-        all.reserve_exact(1);
-        all.push(dates);
+pub(crate) fn store_return_dates(invoice: &mut InvoiceHandle, dates: ReturnDates) {
+    let all = invoice
+        .change()
+        .extension
+        .return_dates
+        .get_or_insert_default();
+    all.retain(|known| known.id != dates.id);
+    all.reserve_exact(1);
+    all.push(dates);
+}
+
+/// Returns the time of each reversal whose return or refund is not recorded.
+fn reversals_without_entry(invoice: &Invoice, book: &Book) -> Vec<TimeRange> {
+    let all = invoice.extension.return_dates.iter().flatten();
+    all.filter(|dates| book.line(&dates.id).is_none())
+        .filter_map(|dates| dates.reversed)
+        .collect()
+}
+
+/// Returns which way the money of this return or refund has last moved. None: the dates are
+/// missing, are equal, or lie in one day for which the provider shows no time.
+pub(crate) fn direction_of(invoice: &Invoice, id: &Reference) -> Option<Direction> {
+    let dates = dates_of_return(invoice, id);
+    match (dates.taken, dates.reversed) {
+        (_, None) => Some(Direction::Taken),
+        (None, Some(_)) => Some(Direction::Reversed),
+        (Some(taken), Some(reversed)) if reversed.last < taken.first => Some(Direction::Taken),
+        (Some(taken), Some(reversed)) if taken.last < reversed.first => Some(Direction::Reversed),
+        (Some(_), Some(_)) => None,
     }
 }
 
-impl Invoice {
-    /// Returns the time of each reversal whose return or refund is not recorded.
-    fn reversals_without_entry(&self, book: &Book) -> Vec<TimeRange> {
-        let all = self.extension.return_dates.iter().flatten();
-        all.filter(|dates| book.line(&dates.id).is_none())
-            .filter_map(|dates| dates.reversed)
-            .collect()
-    }
-
-    /// Returns which way the money of this return or refund has last moved. None: the dates are
-    /// missing, are equal, or lie in one day for which the provider shows no time.
-    pub(crate) fn direction_of(&self, id: &Reference) -> Option<Direction> {
-        let dates = self.return_dates(id);
-        match (dates.taken, dates.reversed) {
-            (_, None) => Some(Direction::Taken),
-            (None, Some(_)) => Some(Direction::Reversed),
-            (Some(taken), Some(reversed)) if reversed.last < taken.first => Some(Direction::Taken),
-            (Some(taken), Some(reversed)) if taken.last < reversed.first => {
-                Some(Direction::Reversed)
-            }
-            (Some(_), Some(_)) => None,
-        }
-    }
-
-    /// Returns the dates that news has brought, and those that only the journal has: of an entry
-    /// that a person has typed or release 7 has recorded, and of a strike, which counts as a reversal.
-    pub(crate) fn return_dates(&self, id: &Reference) -> ReturnDates {
-        let mut all = self.extension.return_dates.iter().flatten();
-        let mut dates = all
-            .find(|dates| dates.id == *id)
-            .cloned()
-            .unwrap_or(ReturnDates {
-                id: id.clone(),
-                taken: None,
-                reversed: None,
-            });
-        let account = self.account();
-        let Some(line) = account.book.line(id) else {
-            return dates;
-        };
-        dates.taken.get_or_insert(match line.posting.date {
-            Some(date) if date.day.is_some() => TimeRange {
-                first: WallTime(date.at.0.saturating_sub(DAY_MS / 2)),
-                last: date.at.plus(DAY_MS / 2),
-            },
-            Some(date) if !self.has_assumed_date(&account, line) => TimeRange::at(date.at),
-            Some(_) | None => TimeRange::UNKNOWN,
+/// Returns the dates that news has brought, and those that only the journal has: of an entry
+/// that a person has typed or release 7 has recorded, and of a strike, which counts as a reversal.
+pub(crate) fn dates_of_return(invoice: &Invoice, id: &Reference) -> ReturnDates {
+    let mut all = invoice.extension.return_dates.iter().flatten();
+    let mut dates = all
+        .find(|dates| dates.id == *id)
+        .cloned()
+        .unwrap_or(ReturnDates {
+            id: id.clone(),
+            taken: None,
+            reversed: None,
         });
-        if let Some(void) = line.void.filter(|void| void.reason == VoidReason::Struck) {
-            let struck_at = self.journal()[void.position].recorded_at;
-            let struck = struck_at.map_or(TimeRange::UNKNOWN, TimeRange::at);
-            dates.reversed = Some(struck.newer(dates.reversed));
-        }
-        dates
+    let account = invoice.account();
+    let Some(line) = account.book.line(id) else {
+        return dates;
+    };
+    dates.taken.get_or_insert(match line.posting.date {
+        Some(date) if date.day.is_some() => TimeRange {
+            first: WallTime(date.at.0.saturating_sub(DAY_MS / 2)),
+            last: date.at.plus(DAY_MS / 2),
+        },
+        Some(date) if !has_assumed_date(invoice, &account, line) => TimeRange::at(date.at),
+        Some(_) | None => TimeRange::UNKNOWN,
+    });
+    if let Some(void) = line.void.filter(|void| void.reason == VoidReason::Struck) {
+        let struck_at = invoice.journal()[void.position].recorded_at;
+        let struck = struck_at.map_or(TimeRange::UNKNOWN, TimeRange::at);
+        dates.reversed = Some(struck.newer(dates.reversed));
     }
+    dates
 }

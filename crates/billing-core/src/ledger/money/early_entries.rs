@@ -25,7 +25,7 @@ pub(super) fn match_early_entries(cx: &mut Context, invoice: &mut InvoiceHandle)
     let account = invoice.account();
     for line in &account.book.lines {
         let entry = line.id().clone();
-        if let Some(doubt) = invoice.doubt_about_early(&account, &awaited, line) {
+        if let Some(doubt) = doubt_about_early(invoice, &account, &awaited, line) {
             append_from(
                 cx,
                 Origin::Ledger,
@@ -62,55 +62,53 @@ fn size_entry_for_the_rest(cx: &Context, invoice: &Invoice) -> Option<FactKind> 
     })
 }
 
-impl Invoice {
-    /// Returns what an early entry contradicts, now that the debt is stated.
-    ///
-    /// For example, an application has recorded 30 for its invoice 17, and a table states its own
-    /// invoice 17. Only a person knows whether that is one debt.
-    fn doubt_about_early(
-        &self,
-        account: &Account,
-        awaited: &Awaited,
-        line: &Line,
-    ) -> Option<Doubt> {
-        let submission = self.submission.as_ref()?;
-        let owner = self.owner();
-        let is_expected = awaited.fits(&Awaited {
-            owner,
-            customer: Some(submission.customer.clone()),
-            provider_customer: None,
-        });
-        // A row's amount may count a credit note already.
-        let takes_credit =
-            owner != Some(Owner::Source) && account.balance.credited <= submission.amount.get();
-        // No worker charges a row before it is due. So an earlier payment of ours means that a
-        // restored table has given the id to a new debt.
-        let is_older = owner == Some(Owner::Source)
-            && self.stated().and_then(|stated| stated.has_due_date) == Some(true)
-            && line.posting.own
-            && !account.is_listed(line.id())
-            && line
-                .at()
-                .is_some_and(|at| at.plus(1_000) < submission.due_at);
-        let fits = is_expected
-            && !is_older
-            && (line.posting.amount.is_some() || line.posting.own)
-            && account.book.has_currency(line)
-            && (*line.kind() != EntryKind::CreditNote || takes_credit);
-        if line.kind().payment().is_none() && !fits {
-            Some(Doubt::OtherDebt)
-        } else if line.is_from_outside() && self.predates_open_amount(&line.posting) {
-            line.doubt.is_none().then_some(Doubt::MaybeSubtracted)
-        } else {
-            (line.posting.own && line.doubt.is_none()).then_some(Doubt::Unexpected)
-        }
+/// Returns what an early entry contradicts, now that the debt is stated.
+///
+/// For example, an application has recorded 30 for its invoice 17, and a table states its own
+/// invoice 17. Only a person knows whether that is one debt.
+fn doubt_about_early(
+    invoice: &Invoice,
+    account: &Account,
+    awaited: &Awaited,
+    line: &Line,
+) -> Option<Doubt> {
+    let submission = invoice.submission.as_ref()?;
+    let owner = invoice.owner();
+    let is_expected = awaited.fits(&Awaited {
+        owner,
+        customer: Some(submission.customer.clone()),
+        provider_customer: None,
+    });
+    // A row's amount may count a credit note already.
+    let takes_credit =
+        owner != Some(Owner::Source) && account.balance.credited <= submission.amount.get();
+    // No worker charges a row before it is due. So an earlier payment of ours means that a
+    // restored table has given the id to a new debt.
+    let is_older = owner == Some(Owner::Source)
+        && invoice.stated().and_then(|stated| stated.has_due_date) == Some(true)
+        && line.posting.own
+        && !account.is_listed(line.id())
+        && line
+            .at()
+            .is_some_and(|at| at.plus(1_000) < submission.due_at);
+    let fits = is_expected
+        && !is_older
+        && (line.posting.amount.is_some() || line.posting.own)
+        && account.book.has_currency(line)
+        && (*line.kind() != EntryKind::CreditNote || takes_credit);
+    if line.kind().payment().is_none() && !fits {
+        Some(Doubt::OtherDebt)
+    } else if line.is_from_outside() && predates_open_amount(invoice, &line.posting) {
+        line.doubt.is_none().then_some(Doubt::MaybeSubtracted)
+    } else {
+        (line.posting.own && line.doubt.is_none()).then_some(Doubt::Unexpected)
     }
+}
 
-    /// Whether the debt is an open amount, and the entry's money has moved before its statement. A
-    /// row that has adopted the invoice says by itself what it counts.
-    pub(super) fn predates_open_amount(&self, entry: &Posting) -> bool {
-        let dates = entry.date.zip(self.extension.open_amount_at);
-        self.owner() != Some(Owner::Source)
-            && dates.is_some_and(|(moved, stated_at)| moved.at < stated_at)
-    }
+/// Whether the debt is an open amount, and the entry's money has moved before its statement. A
+/// row that has adopted the invoice says by itself what it counts.
+pub(super) fn predates_open_amount(invoice: &Invoice, entry: &Posting) -> bool {
+    let dates = entry.date.zip(invoice.extension.open_amount_at);
+    invoice.owner() != Some(Owner::Source)
+        && dates.is_some_and(|(moved, stated_at)| moved.at < stated_at)
 }

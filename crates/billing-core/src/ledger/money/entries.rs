@@ -5,9 +5,14 @@ use billing_account::{Account, Line, Question};
 
 use super::additions::takes_totals;
 use super::change::change_money;
-use super::journal::{append_fact, audit_entry, new_fact, note_money_in, posting_of};
+use super::early_entries::predates_open_amount;
+use super::journal::{
+    append_fact, audit_entry, check_entry_limit, check_room, new_fact, note_money_in, posting_of,
+};
 use super::returns::{count_again, record_return, verify};
-use super::second_ids::{asks_about_second_id, id_of_own_payment, record_second_id};
+use super::second_ids::{
+    asks_about_second_id, has_own_payment, id_of_own_payment, record_second_id, with_recorded_ids,
+};
 use super::status::MoneyChangeCause;
 use super::unchecked::note_unchecked_payment;
 use super::waivers::give_up_with_cancellation;
@@ -19,7 +24,7 @@ use crate::ids::{AmountMinor, AttemptNumber, FencingToken, Reference};
 use crate::journal::{Doubt, FactKind, Origin, Posting};
 use crate::ledger::attempt::attempts::check_key;
 use crate::ledger::attempt::invoices::{check_not_charged, put_in_review};
-use crate::ledger::attempt::payments::ReportedAttempt;
+use crate::ledger::attempt::payments::{ReportedAttempt, attempt_paid_by, is_held_by};
 use crate::ledger::lease::holders::end_lease_by_command;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -37,69 +42,71 @@ fn rest_of(account: &Account) -> u64 {
     }
 }
 
-impl Invoice {
-    /// Whether a transfer of this amount pays all that is due on a row. It then has the result of
-    /// one without an amount. A row without a total must show no sign of money, because its
-    /// remainder may have that transfer subtracted already.
-    fn is_rest_of_row(&self, amount: Option<AmountMinor>) -> bool {
-        let account = self.account();
-        let is_unchanged = |row: &Row| row.open.is_none() && row.counted.is_empty();
-        (account.book.total.is_some() || account.row().is_some_and(is_unchanged))
-            && self.is_open()
-            && amount.map(AmountMinor::get) == Some(account.balance.due)
-    }
+/// Whether a transfer of this amount pays all that is due on a row. It then has the result of
+/// one without an amount. A row without a total must show no sign of money, because its
+/// remainder may have that transfer subtracted already.
+fn is_rest_of_row(invoice: &Invoice, amount: Option<AmountMinor>) -> bool {
+    let account = invoice.account();
+    let is_unchanged = |row: &Row| row.open.is_none() && row.counted.is_empty();
+    (account.book.total.is_some() || account.row().is_some_and(is_unchanged))
+        && invoice.is_open()
+        && amount.map(AmountMinor::get) == Some(account.balance.due)
+}
 
-    /// Returns the doubt about a new entry from outside, if a job or a file may have subtracted that
-    /// entry from the debt already.
-    pub(crate) fn doubt_after_lowering(&self, account: &Account, entry: &Posting) -> Option<Doubt> {
-        let may_be_subtracted = self.is_lowered_by_job() || self.predates_open_amount(entry);
-        (may_be_subtracted && !account.is_given_up()).then_some(Doubt::MaybeSubtracted)
-    }
+/// Returns the doubt about a new entry from outside, if a job or a file may have subtracted that
+/// entry from the debt already.
+pub(crate) fn doubt_after_lowering(
+    invoice: &Invoice,
+    account: &Account,
+    entry: &Posting,
+) -> Option<Doubt> {
+    let may_be_subtracted = is_lowered_by_job(invoice) || predates_open_amount(invoice, entry);
+    (may_be_subtracted && !account.is_given_up()).then_some(Doubt::MaybeSubtracted)
+}
 
-    /// Returns what a new payment contradicts, if anything. `made_by`: the attempt that has made
-    /// it, if the ledger expected it.
-    fn doubt_about(
-        &self,
-        account: &Account,
-        payment: &Posting,
-        keyed: Option<ReportedAttempt>,
-        made_by: Option<AttemptNumber>,
-    ) -> Option<Doubt> {
-        let Some(submission) = &self.submission else {
-            return (!self.awaits_debt() || account.is_given_up()).then_some(Doubt::NotSubmitted);
-        };
-        let as_outcome = keyed.is_some_and(|keyed| keyed.as_outcome);
-        let is_outcome = as_outcome || (made_by.is_some() && self.is_held_by(keyed));
-        let by_object = self
-            .slot
-            .attempts()
-            .iter()
-            .rfind(|attempt| attempt.terms.is_some())
-            .filter(|_| self.is_object(&payment.id))
-            .map(|attempt| attempt.number);
-        let attempt = made_by.or(by_object).or(keyed.map(|keyed| keyed.number));
-        let asked = attempt.and_then(|number| self.attempt(number)?.extension.amount);
-        let is_as_asked = payment.amount == Some(asked.unwrap_or(submission.amount));
-        let has_currency = payment
-            .currency
-            .is_none_or(|paid| paid == submission.currency);
-        let awaits_operator =
-            matches!(self.phase, Phase::Review(_)) && self.unresolved_attempt().is_none();
-        let is_expected = made_by.is_some() || awaits_operator || self.is_object(&payment.id);
-        let is_unasked =
-            as_outcome && !is_expected && self.charges.is_empty() && !account.is_given_up();
-        let has_second_id = keyed.is_some_and(|keyed| self.has_own_payment(keyed.number));
-        if !has_currency || (is_outcome && !is_as_asked) {
-            Some(Doubt::OtherSum)
-        } else if is_unasked || has_second_id {
-            Some(Doubt::AttemptNotOpen)
-        } else if !payment.own {
-            self.doubt_after_lowering(account, payment)
-        } else if !is_as_asked {
-            Some(Doubt::UnexplainedAmount)
-        } else {
-            (!is_expected && !as_outcome).then_some(Doubt::Unexpected)
-        }
+/// Returns what a new payment contradicts, if anything. `made_by`: the attempt that has made
+/// it, if the ledger expected it.
+fn doubt_about(
+    invoice: &Invoice,
+    account: &Account,
+    payment: &Posting,
+    keyed: Option<ReportedAttempt>,
+    made_by: Option<AttemptNumber>,
+) -> Option<Doubt> {
+    let Some(submission) = &invoice.submission else {
+        return (!invoice.awaits_debt() || account.is_given_up()).then_some(Doubt::NotSubmitted);
+    };
+    let as_outcome = keyed.is_some_and(|keyed| keyed.as_outcome);
+    let is_outcome = as_outcome || (made_by.is_some() && is_held_by(invoice, keyed));
+    let by_object = invoice
+        .slot
+        .attempts()
+        .iter()
+        .rfind(|attempt| attempt.terms.is_some())
+        .filter(|_| invoice.is_object(&payment.id))
+        .map(|attempt| attempt.number);
+    let attempt = made_by.or(by_object).or(keyed.map(|keyed| keyed.number));
+    let asked = attempt.and_then(|number| invoice.attempt(number)?.extension.amount);
+    let is_as_asked = payment.amount == Some(asked.unwrap_or(submission.amount));
+    let has_currency = payment
+        .currency
+        .is_none_or(|paid| paid == submission.currency);
+    let awaits_operator =
+        matches!(invoice.phase, Phase::Review(_)) && invoice.unresolved_attempt().is_none();
+    let is_expected = made_by.is_some() || awaits_operator || invoice.is_object(&payment.id);
+    let is_unasked =
+        as_outcome && !is_expected && invoice.charges.is_empty() && !account.is_given_up();
+    let has_second_id = keyed.is_some_and(|keyed| has_own_payment(invoice, keyed.number));
+    if !has_currency || (is_outcome && !is_as_asked) {
+        Some(Doubt::OtherSum)
+    } else if is_unasked || has_second_id {
+        Some(Doubt::AttemptNotOpen)
+    } else if !payment.own {
+        doubt_after_lowering(invoice, account, payment)
+    } else if !is_as_asked {
+        Some(Doubt::UnexplainedAmount)
+    } else {
+        (!is_expected && !as_outcome).then_some(Doubt::Unexpected)
     }
 }
 
@@ -121,7 +128,7 @@ pub(super) fn record_kind(
     invoice: &mut InvoiceHandle,
     record: &RecordEntry,
 ) -> Result<Reply, Rejection> {
-    let record = &*invoice.with_recorded_ids(record);
+    let record = &*with_recorded_ids(invoice, record);
     match record.kind {
         EntryKind::Payment => record_payment(cx, invoice, record),
         EntryKind::Transfer => record_transfer(cx, invoice, record),
@@ -191,11 +198,11 @@ pub(crate) fn record_doubted_money_in(
         payment.id = id_of_own_payment(cx, invoice, keyed.number, payment.id);
     }
     let account = invoice.account();
-    let made_by = invoice.attempt_paid_by(&payment.id, keyed);
+    let made_by = attempt_paid_by(invoice, &payment.id, keyed);
     if account.book.line(&payment.id).is_some() || account.book.is_void(&payment.id) {
         return repeat_money_in(cx, invoice, &account, &payment, keyed, made_by);
     }
-    invoice.check_entry_limit(&account)?;
+    check_entry_limit(invoice, &account)?;
     if let Some(keyed) = keyed.filter(|keyed| asks_about_second_id(cx, invoice, keyed.number)) {
         return record_second_id(cx, invoice, payment, keyed.number);
     }
@@ -220,7 +227,7 @@ pub(crate) fn record_doubted_money_in(
     payment.test |=
         attempt.is_some_and(|attempt| attempt.terms.as_ref().is_some_and(|terms| !terms.live));
     let doubt = doubt
-        .or_else(|| invoice.doubt_about(&account, &payment, keyed, made_by))
+        .or_else(|| doubt_about(invoice, &account, &payment, keyed, made_by))
         .filter(|_| !payment.pays_rest);
     let cause = match doubt {
         Some(Doubt::Unexpected | Doubt::UnexplainedAmount | Doubt::MaybeSubtracted) | None => {
@@ -229,7 +236,7 @@ pub(crate) fn record_doubted_money_in(
         Some(_) => MoneyChangeCause::Contradiction,
     };
     let token = keyed.map_or(FencingToken::NONE, |keyed| keyed.token);
-    let ends_lease = made_by.is_some() && invoice.is_held_by(keyed);
+    let ends_lease = made_by.is_some() && is_held_by(invoice, keyed);
     change_money(cx, invoice, cause, |cx, invoice| {
         // A cancellation that may be a late repeat has given nothing up, so a payment of the open
         // sum would end its question in silence.
@@ -293,7 +300,7 @@ fn repeat_money_in(
     made_by: Option<AttemptNumber>,
 ) -> Result<Reply, Rejection> {
     let id = &payment.id;
-    let by_holder = invoice.is_held_by(keyed);
+    let by_holder = is_held_by(invoice, keyed);
     let line = account
         .book
         .line(id)
@@ -386,12 +393,12 @@ fn is_typed_again(
         return Err(invalid("entry_id", "new: an entry with this id was struck"));
     }
     let Some(known) = account.book.line(&record.id) else {
-        return invoice.check_room().map(|()| false);
+        return check_room(invoice).map(|()| false);
     };
     let is_same_kind =
         *known.kind() == record.kind || (known.kind().is_money_in() && record.kind.is_money_in());
     let is_same_amount = match record.amount {
-        Some(amount) => amount.get() == known.amount || invoice.had_amount(&record.id, amount),
+        Some(amount) => amount.get() == known.amount || had_amount(invoice, &record.id, amount),
         None => account.balance.due == 0,
     };
     if is_same_kind && is_same_amount {
@@ -436,7 +443,7 @@ fn record_transfer(
         return invoice.status_reply();
     }
     // That would settle the attempt, although its debit may still fail.
-    if invoice.attempt_paid_by(&record.id, None).is_some() {
+    if attempt_paid_by(invoice, &record.id, None).is_some() {
         return Err(invalid(
             "entry_id",
             "new: it names the payment of the open attempt",
@@ -464,7 +471,7 @@ fn record_transfer(
         }
         transfer.amount = AmountMinor::new(rest_of(&owed)).ok();
         transfer.pays_rest = true;
-    } else if takes_totals(cx) && invoice.is_rest_of_row(record.amount) {
+    } else if takes_totals(cx) && is_rest_of_row(invoice, record.amount) {
         transfer.pays_rest = true;
     }
     record_money_in(cx, invoice, transfer, None)
@@ -487,8 +494,8 @@ fn record_credit_note(
     let mut note = posting_of(cx, record);
     note.amount = note.amount.or(AmountMinor::new(rest_of(&account)).ok());
     check_credit(cx, invoice, &account, note.amount.map(AmountMinor::get))?;
-    invoice.check_entry_limit(&account)?;
-    let doubt = invoice.doubt_after_lowering(&account, &note);
+    check_entry_limit(invoice, &account)?;
+    let doubt = doubt_after_lowering(invoice, &account, &note);
     change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
         audit_entry(cx, invoice, &note);
         append_fact(cx, invoice, FactKind::Entry(Box::new(note)));
@@ -538,15 +545,13 @@ pub(super) fn check_credit(
     Ok(())
 }
 
-impl Invoice {
-    /// Whether the entry has had this amount at any time.
-    fn had_amount(&self, id: &Reference, wanted: AmountMinor) -> bool {
-        self.journal().iter().any(|fact| match &fact.kind {
-            FactKind::Entry(posting) => posting.id == *id && posting.amount == Some(wanted),
-            FactKind::Corrected { entry, amount, .. } => entry == id && *amount == wanted,
-            _ => false,
-        })
-    }
+/// Whether the entry has had this amount at any time.
+fn had_amount(invoice: &Invoice, id: &Reference, wanted: AmountMinor) -> bool {
+    invoice.journal().iter().any(|fact| match &fact.kind {
+        FactKind::Entry(posting) => posting.id == *id && posting.amount == Some(wanted),
+        FactKind::Corrected { entry, amount, .. } => entry == id && *amount == wanted,
+        _ => false,
+    })
 }
 
 /// Refuses a wrong key, and a test payment on a live ledger.
@@ -580,14 +585,12 @@ pub(crate) fn check_entry(
     Ok(())
 }
 
-impl Invoice {
-    /// Whether a job's lower amount is the newest version of the debt. That amount may be only the
-    /// rest after a deposit or a credit note that the ledger does not know yet.
-    ///
-    /// For example, a job lowers 80 to 50, and a transfer of 30 is recorded later. Only the owner
-    /// knows whether the customer owes 80 or 50 in all.
-    fn is_lowered_by_job(&self) -> bool {
-        let is_corrected = |stated: Stated| stated.owner == Owner::Api && stated.revision > 1;
-        self.extension.stated_by_request.is_some() && self.stated().is_some_and(is_corrected)
-    }
+/// Whether a job's lower amount is the newest version of the debt. That amount may be only the
+/// rest after a deposit or a credit note that the ledger does not know yet.
+///
+/// For example, a job lowers 80 to 50, and a transfer of 30 is recorded later. Only the owner
+/// knows whether the customer owes 80 or 50 in all.
+fn is_lowered_by_job(invoice: &Invoice) -> bool {
+    let is_corrected = |stated: Stated| stated.owner == Owner::Api && stated.revision > 1;
+    invoice.extension.stated_by_request.is_some() && invoice.stated().is_some_and(is_corrected)
 }

@@ -5,11 +5,13 @@ use std::sync::Arc;
 use billing_account::{Account, is_correction};
 
 use super::additions::note_correction;
+use super::older::convert_to_journal;
 use crate::audit::AuditEvent;
 use crate::command::RecordEntry;
 use crate::entry::VoidReason;
 use crate::ids::{AmountMinor, Evidence, FencingToken, InvoiceId, Reference};
 use crate::journal::{EntryDate, Fact, FactKind, Origin, Posting};
+use crate::ledger::attempt::payments::{return_to_own_attempt, strike_charge};
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Charge, Invoice};
@@ -17,14 +19,12 @@ use crate::limits::{ENTRIES_MAX, FACTS_MAX, FACTS_RESERVED, STRUCK_KEPT_MAX};
 use crate::rejection::{Bound, Rejection, invalid};
 use crate::reply::{Alarm, ReviewReason};
 
-impl Invoice {
-    /// A void entry makes room for a new one, until the journal is full.
-    pub(crate) fn check_entry_limit(&self, account: &Account) -> Result<(), Rejection> {
-        let lines = &account.book.lines;
-        let standing = lines.iter().filter(|line| line.void.is_none()).count();
-        Bound::ChargesPerInvoice.check(standing + account.book.open_disputes.len(), ENTRIES_MAX)?;
-        Bound::ChargesPerInvoice.check(self.journal().len(), FACTS_MAX)
-    }
+/// A void entry makes room for a new one, until the journal is full.
+pub(crate) fn check_entry_limit(invoice: &Invoice, account: &Account) -> Result<(), Rejection> {
+    let lines = &account.book.lines;
+    let standing = lines.iter().filter(|line| line.void.is_none()).count();
+    Bound::ChargesPerInvoice.check(standing + account.book.open_disputes.len(), ENTRIES_MAX)?;
+    Bound::ChargesPerInvoice.check(invoice.journal().len(), FACTS_MAX)
 }
 
 /// Builds the entry of a command. Without a date, the money has moved now.
@@ -56,84 +56,81 @@ pub(crate) fn audit_entry(cx: &mut Context, invoice: &Invoice, entry: &Posting) 
     cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
 }
 
-impl Invoice {
-    /// Returns the stored journal. The first call stores what followed from the older fields, so a
-    /// rule must make it before it changes the debt, a payment, the phase or an attempt.
-    pub(crate) fn open_journal(&mut self) -> &mut Vec<Fact> {
-        if !self.has_journal() {
-            self.convert_to_journal();
-        }
-        self.extension.journal.get_or_insert_default()
+/// Returns the stored journal. The first call stores what followed from the older fields, so a
+/// rule must make it before it changes the debt, a payment, the phase or an attempt.
+pub(crate) fn open_journal(invoice: &mut Invoice) -> &mut Vec<Fact> {
+    if !invoice.has_journal() {
+        convert_to_journal(invoice);
     }
+    invoice.extension.journal.get_or_insert_default()
+}
 
-    /// Refuses an operator's fact, or the closing of a row, if the journal is nearly full. The last
-    /// places are for money that the provider reports.
-    pub(crate) fn check_room(&self) -> Result<(), Rejection> {
-        self.check_facts(FACTS_MAX - FACTS_RESERVED)
+/// Refuses an operator's fact, or the closing of a row, if the journal is nearly full. The last
+/// places are for money that the provider reports.
+pub(crate) fn check_room(invoice: &Invoice) -> Result<(), Rejection> {
+    check_facts(invoice, FACTS_MAX - FACTS_RESERVED)
+}
+
+pub(crate) fn check_facts(invoice: &Invoice, max: usize) -> Result<(), Rejection> {
+    if invoice.journal().len() >= max {
+        let bound = format!("that of an invoice whose money has changed fewer than {max} times");
+        return Err(invalid("invoice_id", bound));
     }
+    Ok(())
+}
 
-    pub(crate) fn check_facts(&self, max: usize) -> Result<(), Rejection> {
-        if self.journal().len() >= max {
-            let bound =
-                format!("that of an invoice whose money has changed fewer than {max} times");
-            return Err(invalid("invoice_id", bound));
-        }
-        Ok(())
+/// Brings the fields that older rules and clients read in line with the journal: the row, the
+/// payments and the struck ids. Ends the questions about a row that the journal has answered.
+/// Returns the payments that no longer count.
+fn update_copies(invoice: &mut Invoice, account: &Account, evidence: &Evidence) -> Vec<Charge> {
+    if account.book.total.is_none() {
+        invoice.extension.row = account.row().cloned().map(Box::new);
     }
-
-    /// Brings the fields that older rules and clients read in line with the journal: the row, the
-    /// payments and the struck ids. Ends the questions about a row that the journal has answered.
-    /// Returns the payments that no longer count.
-    fn update_copies(&mut self, account: &Account, evidence: &Evidence) -> Vec<Charge> {
-        if account.book.total.is_none() {
-            self.extension.row = account.row().cloned().map(Box::new);
+    if invoice
+        .extension
+        .rise
+        .as_ref()
+        .is_some_and(|rise| invoice.has_taken(rise))
+    {
+        invoice.extension.rise = None;
+    }
+    // If money is due again, a worker looks at the void row before it charges.
+    if account.balance.due == 0 {
+        invoice.extension.awaited_void_row = None;
+    }
+    let is_received = |id: &Reference| account.received().any(|line| line.id() == id);
+    let mut gone = invoice.charges.clone();
+    gone.retain(|charge| !is_received(&charge.reference));
+    for charge in &gone {
+        let object = invoice.object.clone();
+        strike_charge(invoice, &charge.reference, evidence);
+        // The customer can pay the object of a failed debit again. So it may be with an object
+        // whose id an operator has typed by mistake.
+        let void = account.book.void_of(&charge.reference);
+        if void.is_some_and(|void| void.reason != VoidReason::Struck) {
+            invoice.object = object;
         }
-        if self
-            .extension
-            .rise
-            .as_ref()
-            .is_some_and(|rise| self.has_taken(rise))
+    }
+    for line in account.received() {
+        let is_listed = |charge: &Charge| charge.reference == *line.id();
+        if let Some(number) = line.posting.number
+            && !invoice.charges.iter().any(is_listed)
         {
-            self.extension.rise = None;
+            invoice.charges.push(Charge {
+                reference: line.id().clone(),
+                number,
+                amount: line.posting.amount,
+                currency: line.posting.currency,
+            });
+            invoice.slot.settle(number, line.id());
+            return_to_own_attempt(invoice, line.id());
         }
-        // If money is due again, a worker looks at the void row before it charges.
-        if account.balance.due == 0 {
-            self.extension.awaited_void_row = None;
-        }
-        let is_received = |id: &Reference| account.received().any(|line| line.id() == id);
-        let mut gone = self.charges.clone();
-        gone.retain(|charge| !is_received(&charge.reference));
-        for charge in &gone {
-            let object = self.object.clone();
-            self.strike(&charge.reference, evidence);
-            // The customer can pay the object of a failed debit again. So it may be with an object
-            // whose id an operator has typed by mistake.
-            let void = account.book.void_of(&charge.reference);
-            if void.is_some_and(|void| void.reason != VoidReason::Struck) {
-                self.object = object;
-            }
-        }
-        for line in account.received() {
-            let is_listed = |charge: &Charge| charge.reference == *line.id();
-            if let Some(number) = line.posting.number
-                && !self.charges.iter().any(is_listed)
-            {
-                self.charges.push(Charge {
-                    reference: line.id().clone(),
-                    number,
-                    amount: line.posting.amount,
-                    currency: line.posting.currency,
-                });
-                self.slot.settle(number, line.id());
-                self.return_to_own_attempt(line.id());
-            }
-        }
-        let struck = struck_ids(account);
-        if !struck.is_empty() || self.notes.is_some() {
-            self.notes_mut().struck = struck;
-        }
-        gone
     }
+    let struck = struck_ids(account);
+    if !struck.is_empty() || invoice.notes.is_some() {
+        invoice.notes_mut().struck = struck;
+    }
+    gone
 }
 
 /// Returns the payments that a gate must not record again. A failed debit is left out, because
@@ -192,7 +189,7 @@ pub(crate) fn append_from(
     }
     let invoice = invoice.change();
     invoice.account_cache.clear();
-    let journal = invoice.open_journal();
+    let journal = open_journal(invoice);
     journal.reserve_exact(1);
     journal.push(fact);
 }
@@ -204,7 +201,7 @@ pub(super) fn follow_journal(cx: &mut Context, invoice: &mut InvoiceHandle) -> A
     let evidence = cx.evidence.take().unwrap_or_else(|| {
         Evidence::new("it no longer counts on the invoice of its payment").expect("a short text")
     });
-    for gone in invoice.change().update_copies(&account, &evidence) {
+    for gone in update_copies(invoice.change(), &account, &evidence) {
         let what = AuditEvent::PaymentStruck {
             reference: gone.reference,
             evidence: evidence.clone(),

@@ -2,8 +2,8 @@
 
 use billing_account::Question;
 
-use super::journal::{append_from, new_fact};
-use super::older::one_sum::{add_waiver, count_waiting_total, explain_refunds};
+use super::journal::{append_from, new_fact, open_journal};
+use super::older::one_sum::{add_waiver, count_waiting_total, explain_refunds, open_sum};
 use crate::entry::EntryKind;
 use crate::journal::{Fact, FactKind, Origin};
 use crate::ledger::record::context::{Addition, Context};
@@ -22,13 +22,13 @@ pub(super) fn adopt_one_sum(cx: &mut Context, invoice: &mut InvoiceHandle) {
     if !is_to_convert(cx, invoice) {
         return;
     }
-    let old = (!invoice.is_plain()).then(|| invoice.account());
+    let old = (!is_read_alike(invoice)).then(|| invoice.account());
     let marker = Fact {
         origin: Origin::Ledger,
         recorded_at: None,
         ..new_fact(cx, invoice, FactKind::OneSum)
     };
-    invoice.change().open_journal().push(marker);
+    open_journal(invoice.change()).push(marker);
     let Some(old) = old else {
         return;
     };
@@ -64,12 +64,12 @@ pub(super) fn adopt_one_sum(cx: &mut Context, invoice: &mut InvoiceHandle) {
         add_waiver(cx, invoice, whole.cast_signed() - owed.cast_signed());
     }
     let mut permitted = old.balance.due;
-    let open = invoice.open_sum();
+    let open = open_sum(invoice);
     if invoice.is_version_accepted() && count_waiting_total(cx, invoice) {
         // A person has billed or refunded the difference, so it changes no open sum.
         let new = invoice.account();
         explain_refunds(cx, invoice, &new, &new.purposes.most);
-        add_waiver(cx, invoice, invoice.open_sum() - open);
+        add_waiver(cx, invoice, open_sum(invoice) - open);
         // After a return, that version has stopped all charges.
         permitted = 0;
     }
@@ -82,17 +82,20 @@ pub(super) fn adopt_one_sum(cx: &mut Context, invoice: &mut InvoiceHandle) {
     }
 }
 
-impl Invoice {
-    /// Whether the invoice has no question, no waiting version, and no fact that the rules of release 7
-    /// read in another way.
-    pub(crate) fn is_plain(&self) -> bool {
-        let is_read_alike = |fact: &Fact| match &fact.kind {
-            FactKind::Cancelled { .. } | FactKind::Accepted { .. } => false,
-            FactKind::Entry(posting) => !matches!(posting.kind, EntryKind::Refund { .. }),
-            _ => true,
-        };
-        !matches!(self.phase, Phase::Review(_))
-            && self.next_debt().is_none()
-            && self.extension.journal.iter().flatten().all(is_read_alike)
-    }
+/// Whether the invoice has no question, no waiting version, and no fact that the rules of release 7
+/// read in another way.
+pub(crate) fn is_read_alike(invoice: &Invoice) -> bool {
+    let is_read_alike = |fact: &Fact| match &fact.kind {
+        FactKind::Cancelled { .. } | FactKind::Accepted { .. } => false,
+        FactKind::Entry(posting) => !matches!(posting.kind, EntryKind::Refund { .. }),
+        _ => true,
+    };
+    !matches!(invoice.phase, Phase::Review(_))
+        && invoice.next_debt().is_none()
+        && invoice
+            .extension
+            .journal
+            .iter()
+            .flatten()
+            .all(is_read_alike)
 }

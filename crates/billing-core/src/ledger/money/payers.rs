@@ -20,7 +20,7 @@ use crate::ledger::record::state::Invoice;
 /// customer now, or the merchant has assigned the payment to this invoice. `change_money` calls
 /// it after each change.
 pub(super) fn answer_payer_questions(cx: &mut Context, invoice: &mut InvoiceHandle) {
-    if !invoice.has_other_customer() {
+    if !has_other_customer(invoice) {
         return;
     }
     let account = invoice.account();
@@ -29,12 +29,12 @@ pub(super) fn answer_payer_questions(cx: &mut Context, invoice: &mut InvoiceHand
             continue;
         };
         let payment = line.id().clone();
-        let answer = if invoice.has_payer(customer) {
+        let answer = if has_payer(invoice, customer) {
             paid_by(&payment, customer, true)
-        } else if invoice.is_assigned_by_merchant(&account, line) {
+        } else if is_assigned_by_merchant(invoice, &account, line) {
             FactKind::OtherCustomerAccepted { payment }
         } else {
-            if invoice.counts_payment(&payment) {
+            if counts_payment(invoice, &payment) {
                 let why = format!("customer {} has made it", customer.provider_id);
                 cx.evidence = Evidence::new(&why).ok();
             }
@@ -54,7 +54,7 @@ pub(crate) fn count_payment(
     answer: FactKind,
 ) {
     append_from(cx, origin, invoice, answer);
-    if invoice.counts_payment(payment.id()) {
+    if counts_payment(invoice, payment.id()) {
         return;
     }
     let what = AuditEvent::Charged {
@@ -74,51 +74,48 @@ pub(crate) fn paid_by(payment: &Reference, customer: &PayingCustomer, is_payer: 
     }
 }
 
-impl Invoice {
-    /// Whether an operator must say if a payment by another customer counts.
-    pub(super) fn asks_about_payer(&self) -> bool {
-        self.has_other_customer() && self.account().book.asked_payments().next().is_some()
-    }
+/// Whether an operator must say if a payment by another customer counts.
+pub(super) fn asks_about_payer(invoice: &Invoice) -> bool {
+    has_other_customer(invoice) && invoice.account().book.asked_payments().next().is_some()
+}
 
-    /// Whether a payment has ever been by another customer. Cheaper than the account.
-    fn has_other_customer(&self) -> bool {
-        let is_by_other =
-            |fact: &Fact| matches!(fact.kind, FactKind::PaidBy { is_payer, .. } if !is_payer);
-        self.extension.journal.iter().flatten().any(is_by_other)
-    }
+/// Whether a payment has ever been by another customer. Cheaper than the account.
+fn has_other_customer(invoice: &Invoice) -> bool {
+    let is_by_other =
+        |fact: &Fact| matches!(fact.kind, FactKind::PaidBy { is_payer, .. } if !is_payer);
+    invoice.extension.journal.iter().flatten().any(is_by_other)
+}
 
-    /// Whether the debt names this customer, or an earlier version of it has.
-    pub(crate) fn has_payer(&self, customer: &PayingCustomer) -> bool {
-        let present = self.submission.iter().map(|debt| &debt.customer);
-        let former = self.extension.former_payers.iter().flatten();
-        present
-            .chain(former.map(|payer| &payer.customer))
-            .any(|id| *id == customer.provider_id || Some(id) == customer.known_as.as_ref())
-    }
+/// Whether the debt names this customer, or an earlier version of it has.
+pub(crate) fn has_payer(invoice: &Invoice, customer: &PayingCustomer) -> bool {
+    let present = invoice.submission.iter().map(|debt| &debt.customer);
+    let former = invoice.extension.former_payers.iter().flatten();
+    present
+        .chain(former.map(|payer| &payer.customer))
+        .any(|id| *id == customer.provider_id || Some(id) == customer.known_as.as_ref())
+}
 
-    /// Whether the debt is stated for another customer than the payment's, and the ledger has not
-    /// heard of that payment.
-    pub(crate) fn is_new_of_other_customer(&self, report: &RecordCustomerPayment) -> bool {
-        let id = &report.money.record.id;
-        let book = &self.account().book;
-        let is_known = book.line(id).is_some() || book.is_void(id) || self.is_object(id);
-        self.submission.is_some() && !self.has_payer(&report.paid_by) && !is_known
-    }
+/// Whether the debt is stated for another customer than the payment's, and the ledger has not
+/// heard of that payment.
+pub(crate) fn is_new_of_other_customer(invoice: &Invoice, report: &RecordCustomerPayment) -> bool {
+    let id = &report.money.record.id;
+    let book = &invoice.account().book;
+    let is_known = book.line(id).is_some() || book.is_void(id) || invoice.is_object(id);
+    invoice.submission.is_some() && !has_payer(invoice, &report.paid_by) && !is_known
+}
 
-    /// Whether the invoice's row lists the payment, or an operator has recorded or split it. False
-    /// once an operator has undone an acceptance, because the row may list it only as a result.
-    fn is_assigned_by_merchant(&self, account: &Account, payment: &Line) -> bool {
-        let accepted = FactKind::OtherCustomerAccepted {
-            payment: payment.id().clone(),
-        };
-        let is_assigned = account.is_listed(payment.id())
-            || payment.origin == Origin::Operator
-            || payment.moved > 0;
-        is_assigned && self.journal().iter().all(|fact| fact.kind != accepted)
-    }
+/// Whether the invoice's row lists the payment, or an operator has recorded or split it. False
+/// once an operator has undone an acceptance, because the row may list it only as a result.
+fn is_assigned_by_merchant(invoice: &Invoice, account: &Account, payment: &Line) -> bool {
+    let accepted = FactKind::OtherCustomerAccepted {
+        payment: payment.id().clone(),
+    };
+    let is_assigned =
+        account.is_listed(payment.id()) || payment.origin == Origin::Operator || payment.moved > 0;
+    is_assigned && invoice.journal().iter().all(|fact| fact.kind != accepted)
+}
 
-    /// Whether the payment has counted before the current change of money.
-    fn counts_payment(&self, id: &Reference) -> bool {
-        self.charges.iter().any(|charge| charge.reference == *id)
-    }
+/// Whether the payment has counted before the current change of money.
+fn counts_payment(invoice: &Invoice, id: &Reference) -> bool {
+    invoice.charges.iter().any(|charge| charge.reference == *id)
 }

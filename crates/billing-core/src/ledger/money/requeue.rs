@@ -3,8 +3,9 @@
 use billing_account::{Account, Question};
 
 use super::change::append_facts;
-use super::journal::{append_fact, follow_journal, new_fact};
-use super::status::MoneyChangeCause;
+use super::journal::{append_fact, check_room, follow_journal, new_fact, open_journal};
+use super::status::{MoneyChangeCause, review_reason};
+use super::unrecorded::check_news_recorded;
 use crate::audit::AuditEvent;
 use crate::command::{RequeueInvoice, RetryInvoice};
 use crate::debt::{Owner, StopReason};
@@ -52,16 +53,16 @@ pub(crate) fn requeue_invoice(
     let has_closing = account.row().is_some_and(|row| row.closing.is_some());
     let is_closed = account.book.cancellation.is_some() || has_closing || is_uncollected;
     if is_closed || account.is_stopped_by_loss {
-        invoice.check_room()?;
+        check_room(invoice)?;
         facts.push(FactKind::Requeued);
     }
-    let rise = invoice.rise_for_requeue(&account);
+    let rise = rise_for_requeue(invoice, &account);
     if let Some(rise) = &rise {
-        invoice.check_room()?;
+        check_room(invoice)?;
         facts.push(FactKind::RiseAccepted(rise.clone()));
     }
     let owed = invoice.account_after(facts.iter().map(|kind| new_fact(cx, invoice, kind.clone())));
-    let is_unclear = invoice.review_reason(&owed).is_some();
+    let is_unclear = review_reason(invoice, &owed).is_some();
     let is_settled = owed.balance.due == 0 && !is_unclear;
     let what = AuditEvent::Requeued {
         reason: requeue.reason.clone(),
@@ -85,12 +86,12 @@ pub(crate) fn requeue_invoice(
         audit_rise(cx, invoice, rise.open, false);
     }
     if is_unclear {
-        invoice.change().open_journal();
-        invoice.change().restart_collection(cx.scalars.now);
+        open_journal(invoice.change());
+        restart_collection(invoice.change(), cx.scalars.now);
         return append_facts(cx, invoice, MoneyChangeCause::Other, facts);
     }
     if !facts.is_empty() || invoice.has_balance() {
-        invoice.change().open_journal();
+        open_journal(invoice.change());
         for fact in facts {
             append_fact(cx, invoice, fact);
         }
@@ -99,7 +100,7 @@ pub(crate) fn requeue_invoice(
     if owed.balance.due > account.balance.due {
         cx.effects.newly_due.push(invoice.id.clone());
     }
-    invoice.change().collect_again(cx.scalars.now);
+    collect_again(invoice.change(), cx.scalars.now);
     invoice.status_reply()
 }
 
@@ -109,7 +110,7 @@ fn check_requeue(
     is_uncollected: bool,
 ) -> Result<(), Rejection> {
     invoice.check_nothing_pending()?;
-    invoice.check_news_recorded()?;
+    check_news_recorded(invoice)?;
     if invoice.asks_about_look_up() {
         let bound = "that of an invoice whose look-ups are not in question: search the provider \
                      for its payments, and run `billingctl invoice answer --look-up-checked`";
@@ -137,34 +138,33 @@ fn check_requeue(
     }
 }
 
-impl Invoice {
-    /// Makes the invoice PENDING and due now, with all its retries.
-    fn collect_again(&mut self, now: ClusterTime) {
-        self.restart_collection(now);
-        self.phase = Phase::Ready;
-        if !rule!(RequeueWaitsForAttempt) {
-            self.slot.sabotage_attempt();
-        }
+/// Makes the invoice PENDING and due now, with all its retries.
+fn collect_again(invoice: &mut Invoice, now: ClusterTime) {
+    restart_collection(invoice, now);
+    invoice.phase = Phase::Ready;
+    if !rule!(RequeueWaitsForAttempt) {
+        invoice.slot.sabotage_attempt();
     }
+}
 
-    /// Drops the waits and failures from before a requeue, also if a REVIEW comes first.
-    fn restart_collection(&mut self, now: ClusterTime) {
-        // A worker must see that an operator has overruled its suspicion of a repeat.
-        self.extension
-            .stop_reason
-            .take_if(|reason| *reason != StopReason::RowRepeated);
-        // Cancel and requeue is how an operator drops a charge request for a wrong customer or
-        // account. The cancellation has removed the request's details already.
-        if self.phase == Phase::Cancelled
-            && self.extension.order.take().is_some()
-            && let Some(stated) = &mut self.extension.stated
-        {
-            stated.owner = Owner::Operator;
-        }
-        self.extension.suspended = None;
-        self.extension.grace_until = None;
-        self.restart_schedule(now);
+/// Drops the waits and failures from before a requeue, also if a REVIEW comes first.
+fn restart_collection(invoice: &mut Invoice, now: ClusterTime) {
+    // A worker must see that an operator has overruled its suspicion of a repeat.
+    invoice
+        .extension
+        .stop_reason
+        .take_if(|reason| *reason != StopReason::RowRepeated);
+    // Cancel and requeue is how an operator drops a charge request for a wrong customer or
+    // account. The cancellation has removed the request's details already.
+    if invoice.phase == Phase::Cancelled
+        && invoice.extension.order.take().is_some()
+        && let Some(stated) = &mut invoice.extension.stated
+    {
+        stated.owner = Owner::Operator;
     }
+    invoice.extension.suspended = None;
+    invoice.extension.grace_until = None;
+    invoice.restart_schedule(now);
 }
 
 pub(crate) fn audit_rise(cx: &mut Context, invoice: &Invoice, open: AmountMinor, by_limit: bool) {
@@ -172,16 +172,14 @@ pub(crate) fn audit_rise(cx: &mut Context, invoice: &Invoice, open: AmountMinor,
     cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
 }
 
-impl Invoice {
-    /// Returns the rise that a requeue accepts. A requeue names no amount, so the operator must have
-    /// seen this one: it is the only amount that the ledger has ever asked about. The requeue of a
-    /// closed row is a worker's, and accepts nothing.
-    fn rise_for_requeue(&self, account: &Account) -> Option<Box<Rise>> {
-        let is_seen = self.extension.rises_asked == Some(1)
-            && !self.has_closed_row()
-            && account.stop_reason().is_none();
-        self.extension.rise.clone().filter(|_| is_seen)
-    }
+/// Returns the rise that a requeue accepts. A requeue names no amount, so the operator must have
+/// seen this one: it is the only amount that the ledger has ever asked about. The requeue of a
+/// closed row is a worker's, and accepts nothing.
+fn rise_for_requeue(invoice: &Invoice, account: &Account) -> Option<Box<Rise>> {
+    let is_seen = invoice.extension.rises_asked == Some(1)
+        && !invoice.has_closed_row()
+        && account.stop_reason().is_none();
+    invoice.extension.rise.clone().filter(|_| is_seen)
 }
 
 /// Ends the wait before the invoice's next attempt, unless the invoice is leased. Requeues a

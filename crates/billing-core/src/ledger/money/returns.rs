@@ -4,7 +4,9 @@ use billing_account::{Account, Line};
 
 use super::change::change_money;
 use super::doubts::doubt_money_back;
-use super::journal::{append_fact, audit_entry, new_fact, posting_of};
+use super::journal::{
+    append_fact, audit_entry, check_entry_limit, check_room, new_fact, open_journal, posting_of,
+};
 use super::status::MoneyChangeCause;
 use crate::audit::AuditEvent;
 use crate::command::{PaymentNews, RecordEntry, ReportOnPayment};
@@ -72,9 +74,9 @@ pub(crate) fn record_return(
     let Ok(amount) = AmountMinor::new(amount) else {
         return invoice.status_reply();
     };
-    invoice.check_entry_limit(&account)?;
+    check_entry_limit(invoice, &account)?;
     if cx.origin == Origin::Operator {
-        invoice.check_room()?;
+        check_room(invoice)?;
     }
     let mut entry = posting_of(cx, record);
     entry.amount = Some(amount);
@@ -88,7 +90,7 @@ pub(crate) fn record_return(
             // The invoice was PAID only within this command.
             fact.status = InvoiceStatus::Review;
         }
-        invoice.change().open_journal().push(fact);
+        open_journal(invoice.change()).push(fact);
         doubt_money_back(cx, invoice, &record.id);
         if is_dispute && counts {
             let taken = currency.map_or(amount.to_string(), |currency| {
@@ -202,7 +204,7 @@ pub(crate) fn reverse(
         return Ok(());
     }
     if line.is_none() {
-        invoice.check_entry_limit(account)?;
+        check_entry_limit(invoice, account)?;
     }
     let at = report.at.unwrap_or(cx.wall_earliest());
     change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {

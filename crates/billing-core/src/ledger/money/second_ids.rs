@@ -57,42 +57,41 @@ pub(super) fn id_of_own_payment(
     first
 }
 
-impl Invoice {
-    /// Returns the entry with the ids under which the ledger has its payment. A payment that was
-    /// first reported without an id stays under the derived one, and people use the provider's.
-    pub(super) fn with_recorded_ids<'a>(&self, record: &'a RecordEntry) -> Cow<'a, RecordEntry> {
-        let named = record.kind.payment().unwrap_or(&record.id);
-        let Some(recorded) = self.recorded_id_of(named).cloned() else {
-            return Cow::Borrowed(record);
-        };
-        let mut record = record.clone();
-        match &mut record.kind {
-            EntryKind::Payment | EntryKind::Transfer => record.id = recorded,
-            EntryKind::Refund { payment, .. } | EntryKind::Dispute { payment } => {
-                *payment = recorded
-            }
-            EntryKind::CreditNote => {}
-        }
-        Cow::Owned(record)
+/// Returns the entry with the ids under which the ledger has its payment. A payment that was
+/// first reported without an id stays under the derived one, and people use the provider's.
+pub(super) fn with_recorded_ids<'a>(
+    invoice: &Invoice,
+    record: &'a RecordEntry,
+) -> Cow<'a, RecordEntry> {
+    let named = record.kind.payment().unwrap_or(&record.id);
+    let Some(recorded) = invoice.recorded_id_of(named).cloned() else {
+        return Cow::Borrowed(record);
+    };
+    let mut record = record.clone();
+    match &mut record.kind {
+        EntryKind::Payment | EntryKind::Transfer => record.id = recorded,
+        EntryKind::Refund { payment, .. } | EntryKind::Dispute { payment } => *payment = recorded,
+        EntryKind::CreditNote => {}
     }
+    Cow::Owned(record)
+}
 
-    /// Whether this is an own attempt that has a payment already. A payment with another id may be
-    /// a second charge, or the same payment under another name.
-    pub(super) fn has_own_payment(&self, number: AttemptNumber) -> bool {
-        self.attempt(number).and_then(Attempt::own).is_some()
-            && self.payment_of_attempt(number).is_some()
-    }
+/// Whether this is an own attempt that has a payment already. A payment with another id may be
+/// a second charge, or the same payment under another name.
+pub(super) fn has_own_payment(invoice: &Invoice, number: AttemptNumber) -> bool {
+    invoice.attempt(number).and_then(Attempt::own).is_some()
+        && invoice.payment_of_attempt(number).is_some()
+}
 
-    /// Whether this is an own attempt whose payment a bank has returned.
-    fn has_returned_payment(&self, number: AttemptNumber) -> bool {
-        let attempt = self
-            .attempt(number)
-            .filter(|attempt| attempt.own().is_some());
-        matches!(
-            attempt.and_then(|attempt| attempt.proof.as_ref()),
-            Some(Proof::Struck { reference, .. }) if self.is_returned(reference)
-        )
-    }
+/// Whether this is an own attempt whose payment a bank has returned.
+fn has_returned_payment(invoice: &Invoice, number: AttemptNumber) -> bool {
+    let attempt = invoice
+        .attempt(number)
+        .filter(|attempt| attempt.own().is_some());
+    matches!(
+        attempt.and_then(|attempt| attempt.proof.as_ref()),
+        Some(Proof::Struck { reference, .. }) if invoice.is_returned(reference)
+    )
 }
 
 /// Returns the id of a payment that was reported without one.
@@ -104,7 +103,7 @@ pub(crate) fn derived_id(key: &IdempotencyKey) -> Reference {
 /// made a payment, even one that a bank has returned.
 pub(crate) fn asks_about_second_id(cx: &Context, invoice: &Invoice, number: AttemptNumber) -> bool {
     cx.has(Addition::LaterNews)
-        && (invoice.has_own_payment(number) || invoice.has_returned_payment(number))
+        && (has_own_payment(invoice, number) || has_returned_payment(invoice, number))
 }
 
 /// Records a payment under a second id of attempt `number`. It is in question, and counts only

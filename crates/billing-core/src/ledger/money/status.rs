@@ -4,15 +4,14 @@ use billing_account::{Account, Question};
 
 use super::additions::count_excess_alarm;
 use super::journal::{append_from, new_fact, raise_alarm};
-use super::older::status::MoneyChangeCauseV4;
-use super::older::status::decide_by_balance_v4;
+use super::older::status::{MoneyChangeCauseV4, decide_by_balance_v4};
 use crate::audit::AuditEvent;
 use crate::collection::UnpaidCause;
 use crate::debt::ROW_CLOSED;
 use crate::ids::Evidence;
 use crate::journal::{FactKind, Origin};
 use crate::ledger::attempt::invoices::{close_invoice, put_in_review, review_if_unanswered};
-use crate::ledger::attempt::unsent::withdraw_unsent;
+use crate::ledger::attempt::unsent::{is_suspended_for_look_up, withdraw_unsent};
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
@@ -41,34 +40,32 @@ pub(crate) enum MoneyChangeCause {
     Other,
 }
 
-impl Invoice {
-    /// Whether it is FAILED because of a loss, and not because of its schedule.
-    pub(super) fn is_stopped_by_loss(&self) -> bool {
-        self.phase == Phase::Failed && self.account().is_stopped_by_loss
-    }
+/// Whether it is FAILED because of a loss, and not because of its schedule.
+pub(super) fn is_stopped_by_loss(invoice: &Invoice) -> bool {
+    invoice.phase == Phase::Failed && invoice.account().is_stopped_by_loss
+}
 
-    /// Whether it was FAILED when its row was closed, and no operator has requeued it since.
-    fn had_failed(&self) -> bool {
-        let closing = self.extension.row.as_ref().and_then(|row| row.closing);
-        closing.is_some_and(|closing| closing.had_failed)
-    }
+/// Whether it was FAILED when its row was closed, and no operator has requeued it since.
+fn had_failed(invoice: &Invoice) -> bool {
+    let closing = invoice.extension.row.as_ref().and_then(|row| row.closing);
+    closing.is_some_and(|closing| closing.had_failed)
+}
 
-    /// Whether the newest attempt was declined for good.
-    fn is_declined_for_good(&self) -> bool {
-        let newest = self
-            .slot
-            .attempts()
-            .iter()
-            .rfind(|attempt| attempt.terms.is_some());
-        let decline = newest.and_then(|attempt| attempt.decline.as_ref());
-        decline.is_some_and(|decline| !decline.retryable && self.retries > 0)
-    }
+/// Whether the newest attempt was declined for good.
+fn is_declined_for_good(invoice: &Invoice) -> bool {
+    let newest = invoice
+        .slot
+        .attempts()
+        .iter()
+        .rfind(|attempt| attempt.terms.is_some());
+    let decline = newest.and_then(|attempt| attempt.decline.as_ref());
+    decline.is_some_and(|decline| !decline.retryable && invoice.retries > 0)
+}
 
-    /// Whether workers must wait for an operator: the invoice has failed, was charged, or has lost
-    /// money.
-    pub(super) fn needs_operator(&self, account: &Account) -> bool {
-        self.is_declined_for_good() || self.had_failed() || was_charged_or_lost(account)
-    }
+/// Whether workers must wait for an operator: the invoice has failed, was charged, or has lost
+/// money.
+pub(super) fn needs_operator(invoice: &Invoice, account: &Account) -> bool {
+    is_declined_for_good(invoice) || had_failed(invoice) || was_charged_or_lost(account)
 }
 
 /// Whether the invoice has had a loss, or a payment of ours, which was for all that was due. After
@@ -85,7 +82,7 @@ pub(super) fn decide_status(
     account: &Account,
     cause: MoneyChangeCause,
 ) {
-    let review = invoice.review_reason(account);
+    let review = review_reason(invoice, account);
     let is_contradiction = review.is_some() && cause == MoneyChangeCause::Contradiction;
     if invoice.unresolved_attempt().is_some() && !is_contradiction {
         return await_attempt(cx, invoice, review.is_some());
@@ -163,12 +160,12 @@ fn decide_collection(
         _ => false,
     };
     let goes_on = if resumes && invoice.submission.is_some() {
-        !account.is_stopped_by_loss && invoice.change().resume_schedule()
+        !account.is_stopped_by_loss && resume_schedule(invoice.change())
     } else {
         invoice.phase == Phase::Ready
     };
     // No worker charges a row that says it is paid, or an invoice that had failed.
-    if goes_on && !invoice.has_closed_row() && !invoice.had_failed() {
+    if goes_on && !invoice.has_closed_row() && !had_failed(invoice) {
         move_to(
             cx,
             invoice,
@@ -215,13 +212,13 @@ fn move_to(cx: &mut Context, invoice: &mut InvoiceHandle, phase: Phase, what: Au
 /// Stores nothing if workers could simply charge it.
 pub(super) fn suspend_schedule(cx: &Context, invoice: &mut InvoiceHandle) {
     // The schedule from before a loss or a look-up is stored already.
-    if !invoice.is_open() || invoice.is_stopped_by_loss() || invoice.is_suspended_for_look_up() {
+    if !invoice.is_open() || is_stopped_by_loss(invoice) || is_suspended_for_look_up(invoice) {
         return;
     }
     let before_customer = invoice.extension.before_customer;
     let order = invoice.extension.order.as_deref();
     let schedule = SuspendedSchedule {
-        was_failed: invoice.has_failed() || invoice.is_declined_for_good(),
+        was_failed: invoice.has_failed() || is_declined_for_good(invoice),
         next_try: before_customer.map_or(invoice.next_try, |before| before.next_try),
         reason: invoice
             .notes
@@ -254,7 +251,7 @@ fn review_money(
     if is_news
         && !is_about_debt
         && let Some(charge) = invoice.charges.last()
-        && !invoice.asks_only_about_others()
+        && !asks_only_about_others(invoice)
         && !account.is_above_lower_total()
     {
         // A second id counts for nothing yet, and may still be a second payment.
@@ -265,7 +262,7 @@ fn review_money(
             second_id.unwrap_or(&charge.reference),
             reason,
         );
-        if second_id.is_some() || invoice.has_money_in_excess() {
+        if second_id.is_some() || has_money_in_excess(invoice) {
             count_excess_alarm(cx);
         }
     }
@@ -279,53 +276,51 @@ fn review_money(
     }
 }
 
-impl Invoice {
-    /// Whether the review is only about the payments of other customers or other invoices. No charge
-    /// of this invoice is then unexpected.
-    fn asks_only_about_others(&self) -> bool {
-        let account = self.account();
-        let awaits_share = self
-            .share_question()
-            .is_some_and(|(holder, _)| *holder != self.id);
-        account.questions_only_payers() || (awaits_share && account.review_reason().is_none())
-    }
+/// Whether the review is only about the payments of other customers or other invoices. No charge
+/// of this invoice is then unexpected.
+fn asks_only_about_others(invoice: &Invoice) -> bool {
+    let account = invoice.account();
+    let awaits_share = invoice
+        .share_question()
+        .is_some_and(|(holder, _)| *holder != invoice.id);
+    account.questions_only_payers() || (awaits_share && account.review_reason().is_none())
+}
 
-    /// Returns to the schedule from before the invoice was closed. Returns whether workers go on:
-    /// they do not if it had failed, is declined for good, or only its application retries.
-    fn resume_schedule(&mut self) -> bool {
-        let schedule = *self.extension.suspended.take().unwrap_or_default();
-        self.next_try = self.next_try.max(schedule.next_try);
-        if schedule.reason.is_some() {
-            self.notes_mut().reason = schedule.reason;
-        }
-        let has_lost_money = self.account().has_lost_money();
-        let has_failed = schedule.was_failed || self.is_declined_for_good();
-        let Some(order) = &mut self.extension.order else {
-            return !has_failed;
-        };
-        if order.declines.is_empty() {
-            order.declines = schedule.declines;
-        }
-        // After a loss, an application's request must not restart a FAILED invoice.
-        if order.stage == OrderStage::Closed && !has_lost_money {
-            order.stage = OrderStage::Answered;
-        }
-        !has_failed && !order.caller_retries
+/// Returns to the schedule from before the invoice was closed. Returns whether workers go on:
+/// they do not if it had failed, is declined for good, or only its application retries.
+fn resume_schedule(invoice: &mut Invoice) -> bool {
+    let schedule = *invoice.extension.suspended.take().unwrap_or_default();
+    invoice.next_try = invoice.next_try.max(schedule.next_try);
+    if schedule.reason.is_some() {
+        invoice.notes_mut().reason = schedule.reason;
     }
+    let has_lost_money = invoice.account().has_lost_money();
+    let has_failed = schedule.was_failed || is_declined_for_good(invoice);
+    let Some(order) = &mut invoice.extension.order else {
+        return !has_failed;
+    };
+    if order.declines.is_empty() {
+        order.declines = schedule.declines;
+    }
+    // After a loss, an application's request must not restart a FAILED invoice.
+    if order.stage == OrderStage::Closed && !has_lost_money {
+        order.stage = OrderStage::Answered;
+    }
+    !has_failed && !order.caller_retries
+}
 
-    /// Whether more has come than the whole debt, or a second payment before the debt is stated. Money
-    /// for a cancelled invoice counts only if billingd has taken it.
-    fn has_money_in_excess(&self) -> bool {
-        if self.submission.is_none() {
-            return self.charges.len() > 1;
-        }
-        let account = self.account();
-        let is_ours = account
-            .received()
-            .last()
-            .is_some_and(|line| line.posting.own);
-        account.sums.excess() > 0 && (is_ours || !account.fits_cancelled_debt())
+/// Whether more has come than the whole debt, or a second payment before the debt is stated. Money
+/// for a cancelled invoice counts only if billingd has taken it.
+fn has_money_in_excess(invoice: &Invoice) -> bool {
+    if invoice.submission.is_none() {
+        return invoice.charges.len() > 1;
     }
+    let account = invoice.account();
+    let is_ours = account
+        .received()
+        .last()
+        .is_some_and(|line| line.posting.own);
+    account.sums.excess() > 0 && (is_ours || !account.fits_cancelled_debt())
 }
 
 /// Sets the status of an invoice with a balance, after its attempt has ended.
@@ -337,35 +332,33 @@ pub(crate) fn decide_by_balance(cx: &mut Context, invoice: &mut InvoiceHandle) {
     }
 }
 
-impl Invoice {
-    /// Whether only the question about a lost change keeps the invoice in REVIEW.
-    pub(super) fn is_in_review_for_lost_change(&self) -> bool {
-        self.phase == Phase::Review(ReviewReason::LostChange)
-    }
+/// Whether only the question about a lost change keeps the invoice in REVIEW.
+pub(super) fn is_in_review_for_lost_change(invoice: &Invoice) -> bool {
+    invoice.phase == Phase::Review(ReviewReason::LostChange)
+}
 
-    /// Why an operator must decide about the money of this invoice. None: no need.
-    pub(crate) fn review_reason(&self, account: &Account) -> Option<ReviewReason> {
-        let awaits_split = self.share_question().map(|_| ReviewReason::OtherSum);
-        // A rise leaves the old amount owed, so it withdraws no attempt.
-        let is_raised = account.rise.is_some() && self.unresolved_attempt().is_none();
-        // This wait ends once nothing is due: see `update_copies`.
-        let awaits_void_row = self.extension.awaited_void_row.is_some();
-        let has_lost_change =
-            account.lost_change().is_some() && account.balance.due > 0 && rule!(LostChangeReviewed);
-        account
-            .review_reason()
-            .or(awaits_split)
-            .or(is_raised.then_some(ReviewReason::RowRaised))
-            .or(awaits_void_row.then_some(ReviewReason::VoidRow))
-            .or(has_lost_change.then_some(ReviewReason::LostChange))
-    }
+/// Why an operator must decide about the money of this invoice. None: no need.
+pub(crate) fn review_reason(invoice: &Invoice, account: &Account) -> Option<ReviewReason> {
+    let awaits_split = invoice.share_question().map(|_| ReviewReason::OtherSum);
+    // A rise leaves the old amount owed, so it withdraws no attempt.
+    let is_raised = account.rise.is_some() && invoice.unresolved_attempt().is_none();
+    // This wait ends once nothing is due: see `update_copies`.
+    let awaits_void_row = invoice.extension.awaited_void_row.is_some();
+    let has_lost_change =
+        account.lost_change().is_some() && account.balance.due > 0 && rule!(LostChangeReviewed);
+    account
+        .review_reason()
+        .or(awaits_split)
+        .or(is_raised.then_some(ReviewReason::RowRaised))
+        .or(awaits_void_row.then_some(ReviewReason::VoidRow))
+        .or(has_lost_change.then_some(ReviewReason::LostChange))
+}
 
-    /// Whether an operator must decide about the money of this invoice.
-    pub(crate) fn needs_review(&self) -> bool {
-        if self.has_journal() {
-            self.review_reason(&self.account()).is_some()
-        } else {
-            self.review_reason_v4(&self.balance_v4()).is_some()
-        }
+/// Whether an operator must decide about the money of this invoice.
+pub(crate) fn needs_review(invoice: &Invoice) -> bool {
+    if invoice.has_journal() {
+        review_reason(invoice, &invoice.account()).is_some()
+    } else {
+        invoice.review_reason_v4(&invoice.balance_v4()).is_some()
     }
 }

@@ -10,7 +10,7 @@ use super::additions::corrects_guessed_amounts;
 use super::change::{append_facts, change_money};
 use super::doubts::doubt_money_back;
 use super::entries::check_credit;
-use super::journal::append_fact;
+use super::journal::{append_fact, check_entry_limit, check_room};
 use super::returns::audit_void;
 use super::status::MoneyChangeCause;
 use crate::audit::AuditEvent;
@@ -43,7 +43,7 @@ pub(crate) fn strike_entry(
             return Err(invalid("reference", bound));
         }
         Some(line) => {
-            invoice.check_room()?;
+            check_room(invoice)?;
             change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
                 let entry = id.clone();
                 append_fact(cx, invoice, FactKind::Struck { entry });
@@ -85,15 +85,15 @@ pub(crate) fn correct_entry(
     if !is_void && line.posting.amount == Some(amount) && line.posting.date == date {
         return invoice.status_reply();
     }
-    if (is_void || invoice.had_values(id, amount, date)) && !cx.act.confirmed {
+    if (is_void || had_values(invoice, id, amount, date)) && !cx.act.confirmed {
         return Err(invalid(
             "confirmed",
             "true: this entry was struck, undone or corrected",
         ));
     }
-    invoice.check_room()?;
+    check_room(invoice)?;
     if is_void {
-        invoice.check_entry_limit(&account)?;
+        check_entry_limit(invoice, &account)?;
     }
     check_new_amount(cx, invoice, &account, line, amount.get())?;
     change_money(cx, invoice, MoneyChangeCause::Correction, |cx, invoice| {
@@ -224,7 +224,7 @@ pub(crate) fn undo_action(
             let bound = "true: a worker or an earlier version has made this strike";
             return Err(invalid("confirmed", bound));
         }
-        None => invoice.check_room()?,
+        None => check_room(invoice)?,
     }
     let what = AuditEvent::Undone {
         action: action.kind,
@@ -246,21 +246,24 @@ pub(crate) fn undo_action(
     append_facts(cx, invoice, MoneyChangeCause::Correction, facts)
 }
 
-impl Invoice {
-    /// Whether the entry has had this amount and date at any time.
-    fn had_values(&self, id: &Reference, wanted: AmountMinor, on: Option<EntryDate>) -> bool {
-        self.journal().iter().any(|fact| match &fact.kind {
-            FactKind::Entry(posting) => {
-                posting.id == *id && posting.amount == Some(wanted) && posting.date == on
-            }
-            FactKind::Corrected {
-                entry,
-                amount,
-                date,
-            } => entry == id && *amount == wanted && *date == on,
-            _ => false,
-        })
-    }
+/// Whether the entry has had this amount and date at any time.
+fn had_values(
+    invoice: &Invoice,
+    id: &Reference,
+    wanted: AmountMinor,
+    on: Option<EntryDate>,
+) -> bool {
+    invoice.journal().iter().any(|fact| match &fact.kind {
+        FactKind::Entry(posting) => {
+            posting.id == *id && posting.amount == Some(wanted) && posting.date == on
+        }
+        FactKind::Corrected {
+            entry,
+            amount,
+            date,
+        } => entry == id && *amount == wanted && *date == on,
+        _ => false,
+    })
 }
 
 /// Records an operator's word that the payment in question is not for this invoice. Unlike any
@@ -270,7 +273,7 @@ fn disown_payment(
     invoice: &mut InvoiceHandle,
     strike: &StrikePayment,
 ) -> Result<(), Rejection> {
-    invoice.check_room()?;
+    check_room(invoice)?;
     change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
         let entry = strike.reference.clone();
         append_fact(cx, invoice, FactKind::Struck { entry });

@@ -14,7 +14,7 @@ use crate::ledger::record::state::Invoice;
 /// Records what the invoice's cancellation gives up: all that is open.
 pub(super) fn give_up_with_cancellation(cx: &mut Context, invoice: &mut InvoiceHandle) {
     if !cx.act.may_be_repeat
-        && let Some(account) = invoice.account_lacking_waiver()
+        && let Some(account) = account_lacking_waiver(invoice)
     {
         // While a refund is in question, the merchant gives up only the least open sum.
         let unclear = account.purposes.most.total() - account.purposes.least.total();
@@ -33,30 +33,27 @@ pub(crate) fn waiver(account: &Account, amount: i64, kept: Option<&Reference>) -
     }))
 }
 
-impl Invoice {
-    /// Returns the account if the invoice is cancelled, and no waiver says what that gives up.
-    fn account_lacking_waiver(&self) -> Option<Arc<Account>> {
-        // Each payment comes here, so the ledger builds no account for an invoice without such a fact.
-        let cancels = |fact: &Fact| {
-            matches!(
-                fact.kind,
-                FactKind::Cancelled { .. } | FactKind::VoidRowDecided(_)
-            )
-        };
-        if !self.has_one_sum() || !self.journal().iter().any(cancels) {
-            return None;
-        }
-        let account = self.account();
-        let book = &account.book;
-        let has_waiver = book
-            .standing_waivers()
-            .any(|line| line.waiver.is_of_cancellation);
-        (book.cancellation.is_some() && !has_waiver).then_some(account)
+/// Returns the account if the invoice is cancelled, and no waiver says what that gives up.
+fn account_lacking_waiver(invoice: &Invoice) -> Option<Arc<Account>> {
+    // Each payment comes here, so the ledger builds no account for an invoice without such a fact.
+    let cancels = |fact: &Fact| {
+        matches!(
+            fact.kind,
+            FactKind::Cancelled { .. } | FactKind::VoidRowDecided(_)
+        )
+    };
+    if !invoice.has_one_sum() || !invoice.journal().iter().any(cancels) {
+        return None;
     }
+    let account = invoice.account();
+    let book = &account.book;
+    let has_waiver = book
+        .standing_waivers()
+        .any(|line| line.waiver.is_of_cancellation);
+    (book.cancellation.is_some() && !has_waiver).then_some(account)
+}
 
-    /// Whether the cancellation may be a late repeat, which an operator's cancellation confirms.
-    pub(super) fn asks_about_cancellation(&self) -> bool {
-        self.account_lacking_waiver()
-            .is_some_and(|account| account.sums.uncollected() > 0)
-    }
+/// Whether the cancellation may be a late repeat, which an operator's cancellation confirms.
+pub(super) fn asks_about_cancellation(invoice: &Invoice) -> bool {
+    account_lacking_waiver(invoice).is_some_and(|account| account.sums.uncollected() > 0)
 }

@@ -4,6 +4,7 @@ use billing_leases::LeaseEnd;
 
 use crate::command::ForceRelease;
 use crate::ledger::attempt::invoices::review_if_unanswered;
+use crate::ledger::collection::matters::has_late_return;
 use crate::ledger::lease::holders::end_lease;
 use crate::ledger::own_charge::invoice::waivers::give_up_open_sum;
 use crate::ledger::record::context::Context;
@@ -30,7 +31,7 @@ pub(crate) fn check_late_return(
 ) -> Result<Reply, Rejection> {
     if invoice.has_one_sum() {
         give_up_open_sum(cx, invoice)?;
-    } else if invoice.has_late_return() {
+    } else if has_late_return(invoice) {
         invoice.change().extension.kept_before_return = None;
         cx.audit_decision(&invoice.id, "a person has given up the returned money");
     }

@@ -12,16 +12,18 @@ use crate::ledger::attempt::attempts::check_key;
 use crate::ledger::attempt::ends::waits_for_object;
 use crate::ledger::attempt::invoices::close_invoice;
 use crate::ledger::attempt::payments::ReportedAttempt;
+use crate::ledger::collection::matters::asks_about_version;
 use crate::ledger::lease::holders::held_by_other;
 use crate::ledger::money::after_attempt::after_attempt;
 use crate::ledger::money::awaited::confirm_early_entry;
 use crate::ledger::money::decisions::{accept_other_customer, accept_payments, resolve_struck};
 use crate::ledger::money::entries::record_outcome;
-use crate::ledger::money::journal::append_from;
+use crate::ledger::money::journal::{append_from, check_room};
 use crate::ledger::money::status::decide_by_balance;
 use crate::ledger::own_charge::invoice::waivers::confirm_own_payment;
 use crate::ledger::own_charge::payment::answers::{answer_entry, resolve_own_charged};
 use crate::ledger::own_charge::payment::dates::replace_date;
+use crate::ledger::own_charge::payment::tracked::entry_of;
 use crate::ledger::own_charge::permission::finish::resolve_own_not_charged;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -42,7 +44,7 @@ fn resolve_charged(
     let number = resolve.key.number;
     // Only the operator says that this payment has succeeded.
     cx.origin = Origin::Operator;
-    let asked_about_version = invoice.asks_about_version();
+    let asked_about_version = asks_about_version(invoice);
     if resolve_own_charged(cx, invoice, number, charged)? {
         audit_resolved(cx, invoice, resolve, Some(number));
         return invoice.status_reply();
@@ -82,7 +84,7 @@ fn resolve_charged(
             return Err(invalid("reference", "that of a payment"));
         }
         (Some(line), None) => {
-            invoice.check_room()?;
+            check_room(invoice)?;
             audit_resolved(cx, invoice, resolve, audited);
             if account.book.has_one_sum {
                 if asked_about_version && account.question_about(id).is_none() {
@@ -131,7 +133,7 @@ pub(crate) fn resolve_on(
     cx.act.day = date.day;
     resolve_charge(cx, invoice, resolve)?;
     if let Resolution::Charged(charged) = &resolve.verdict {
-        let entry = invoice.entry_of(&charged.reference);
+        let entry = entry_of(invoice, &charged.reference);
         replace_date(cx, invoice, &entry, date, TimeRange::at(date.at));
     }
     invoice.status_reply()

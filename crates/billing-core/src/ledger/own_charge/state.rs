@@ -2,7 +2,7 @@
 
 use billing_leases::Attempt;
 
-use super::invoice::versions::follow_version;
+use super::invoice::versions::{follow_version, reply_with};
 use crate::audit::AuditEvent;
 use crate::debt::{Owner, StopReason};
 use crate::ids::FencingToken;
@@ -10,6 +10,8 @@ use crate::ledger::attempt::attempts::{check_own_charges_allowed, own_key, own_l
 use crate::ledger::attempt::invoices::{close_invoice, review_if_unanswered};
 use crate::ledger::collection::deferrals::own_due_at;
 use crate::ledger::lease::holders::lease_view;
+use crate::ledger::money::status::needs_review;
+use crate::ledger::money::unrecorded::open_unrecorded_news;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
@@ -22,7 +24,7 @@ use crate::reply::{AttemptState, Reply, ReviewReason};
 pub(super) fn own_reply(cx: &mut Context, invoice: &mut InvoiceHandle) -> Reply {
     update_own_review(cx, invoice);
     follow_version(cx, invoice);
-    invoice.reply_with(own_state(cx, invoice, true))
+    reply_with(invoice, own_state(cx, invoice, true))
 }
 
 /// Returns what Begin would answer a caller without a lease. A permission is NOT_BEFORE without a
@@ -39,7 +41,7 @@ pub(super) fn update_own_review(cx: &mut Context, invoice: &mut InvoiceHandle) {
         let awaits_look_up = attempt.has_look_up()
             && attempt.have_holders_ended()
             && cx.scalars.now < attempt.look_up_overdue_at();
-        (awaits_look_up || invoice.awaited_payment().is_some()) && invoice.fits_balance(attempt)
+        (awaits_look_up || invoice.awaited_payment().is_some()) && fits_balance(invoice, attempt)
     };
     if invoice.phase == Phase::Review(ReviewReason::Unanswered)
         && invoice.unresolved_attempt().is_some_and(is_awaited)
@@ -81,7 +83,7 @@ pub(crate) fn own_refusal(
     // A further request would charge a debt that the application has changed since.
     let has_changed = invoice.next_debt().is_some();
     // News that is not recorded may be a won dispute.
-    let is_stopped = has_changed || !invoice.unrecorded_news().is_empty();
+    let is_stopped = has_changed || !open_unrecorded_news(invoice).is_empty();
     let is_open = invoice.phase == Phase::Ready && !invoice.has_pending_payment() && !is_stopped;
     if let Some(attempt) = attempt
         && let Some(own) = attempt.own()
@@ -94,8 +96,8 @@ pub(crate) fn own_refusal(
         });
     }
     match invoice.phase {
-        Phase::Paid => Some(invoice.paid_state()),
-        Phase::Review(_) if invoice.account().is_above_lower_total() => Some(invoice.paid_state()),
+        Phase::Paid => Some(paid_state(invoice)),
+        Phase::Review(_) if invoice.account().is_above_lower_total() => Some(paid_state(invoice)),
         Phase::Cancelled => Some(OwnChargeState::Cancelled),
         Phase::Ready if !is_stopped && !invoice.asks_about_look_up() => own_wait(cx, invoice),
         Phase::Ready | Phase::Failed | Phase::Review(_) => Some(OwnChargeState::NeedsPerson {
@@ -144,67 +146,63 @@ pub(super) fn is_key_honoured_after(cx: &Context, attempt: &Attempt, in_flight_m
     })
 }
 
-impl Invoice {
-    /// Whether the invoice can be open with this unresolved attempt. One that has opened again on a
-    /// paid invoice cannot.
-    fn fits_balance(&self, attempt: &Attempt) -> bool {
-        let amount = self.amount_of_attempt(attempt).map(|amount| amount.get());
-        attempt.state != AttemptState::Open
-            || (amount == Some(self.balance().due) && !self.needs_review())
-    }
-
-    /// Names the first payment, by the provider's id if a later report has brought that.
-    fn paid_state(&self) -> OwnChargeState {
-        let payment = self.charges.first().map(|charge| {
-            let own = self.attempt(charge.number).and_then(Attempt::own);
-            let named = own.and_then(|own| own.provider_id_of(&charge.reference));
-            named
-                .unwrap_or_else(|| self.repeated_payment(&charge.reference))
-                .clone()
-        });
-        OwnChargeState::Paid { payment }
-    }
+/// Whether the invoice can be open with this unresolved attempt. One that has opened again on a
+/// paid invoice cannot.
+fn fits_balance(invoice: &Invoice, attempt: &Attempt) -> bool {
+    let amount = invoice
+        .amount_of_attempt(attempt)
+        .map(|amount| amount.get());
+    attempt.state != AttemptState::Open
+        || (amount == Some(invoice.balance().due) && !needs_review(invoice))
 }
 
-impl InvoiceHandle {
-    /// Keeps workers from charging the invoice from now on.
-    pub(super) fn give_to_application(&mut self) {
-        self.adopt(Owner::Api);
-        self.change().extension.own_charges = Some(());
-    }
+/// Names the first payment, by the provider's id if a later report has brought that.
+fn paid_state(invoice: &Invoice) -> OwnChargeState {
+    let payment = invoice.charges.first().map(|charge| {
+        let own = invoice.attempt(charge.number).and_then(Attempt::own);
+        let named = own.and_then(|own| own.provider_id_of(&charge.reference));
+        named
+            .unwrap_or_else(|| invoice.repeated_payment(&charge.reference))
+            .clone()
+    });
+    OwnChargeState::Paid { payment }
 }
 
-impl Invoice {
-    /// Refuses an invoice that a worker charges, or on which a payment may run that Begin cannot
-    /// see.
-    pub(super) fn check_not_for_workers(&self) -> Result<(), Rejection> {
-        let attempt = self.unresolved_attempt();
-        let why = if self.extension.row.is_some() || self.owner() == Some(Owner::Source) {
-            "it comes from a table"
-        } else if self.extension.order.is_some() {
-            "its charge was requested from a worker"
-        } else if attempt.is_some_and(|attempt| attempt.own().is_none()) {
-            "it has an open attempt of BeginCharge"
-        } else if self.payable_object().is_some()
-            || self.extension.stop_reason == Some(StopReason::PaymentRunning)
-        {
-            "it has a payment at the provider that can still succeed"
-        } else {
-            return Ok(());
-        };
-        let bound = format!("that of an invoice which no worker charges: {why}");
-        Err(invalid("invoice_id", bound))
-    }
+/// Keeps workers from charging the invoice from now on.
+pub(super) fn give_to_application(invoice: &mut InvoiceHandle) {
+    invoice.adopt(Owner::Api);
+    invoice.change().extension.own_charges = Some(());
+}
 
-    /// Refuses an invoice that another program has stated, unless a Begin has taken it over.
-    pub(crate) fn check_is_own(&self) -> Result<(), Rejection> {
-        self.check_not_for_workers()?;
-        let awaited = self.extension.awaited.as_ref();
-        let is_of_table = awaited.is_some_and(|awaited| awaited.owner == Some(Owner::Source));
-        if !self.has_own_charges() && (self.submission.is_some() || is_of_table) {
-            let bound = "that of an invoice which no worker charges: another program has stated it";
-            return Err(invalid("invoice_id", bound));
-        }
-        Ok(())
+/// Refuses an invoice that a worker charges, or on which a payment may run that Begin cannot
+/// see.
+pub(super) fn check_not_for_workers(invoice: &Invoice) -> Result<(), Rejection> {
+    let attempt = invoice.unresolved_attempt();
+    let why = if invoice.extension.row.is_some() || invoice.owner() == Some(Owner::Source) {
+        "it comes from a table"
+    } else if invoice.extension.order.is_some() {
+        "its charge was requested from a worker"
+    } else if attempt.is_some_and(|attempt| attempt.own().is_none()) {
+        "it has an open attempt of BeginCharge"
+    } else if invoice.payable_object().is_some()
+        || invoice.extension.stop_reason == Some(StopReason::PaymentRunning)
+    {
+        "it has a payment at the provider that can still succeed"
+    } else {
+        return Ok(());
+    };
+    let bound = format!("that of an invoice which no worker charges: {why}");
+    Err(invalid("invoice_id", bound))
+}
+
+/// Refuses an invoice that another program has stated, unless a Begin has taken it over.
+pub(crate) fn check_is_own(invoice: &Invoice) -> Result<(), Rejection> {
+    check_not_for_workers(invoice)?;
+    let awaited = invoice.extension.awaited.as_ref();
+    let is_of_table = awaited.is_some_and(|awaited| awaited.owner == Some(Owner::Source));
+    if !invoice.has_own_charges() && (invoice.submission.is_some() || is_of_table) {
+        let bound = "that of an invoice which no worker charges: another program has stated it";
+        return Err(invalid("invoice_id", bound));
     }
+    Ok(())
 }

@@ -9,9 +9,11 @@ use crate::collection::{Collection, CollectionFilter, PersonReason, Unfinished, 
 use crate::ids::{InvoiceId, WallTime};
 use crate::ledger::Ledger;
 use crate::ledger::apply::announce::has_news;
-use crate::ledger::collection::case::case_of;
+use crate::ledger::collection::case::{awaits_customer_since, case_of};
+use crate::ledger::collection::matters::{asks_about_version, open_matter};
 use crate::ledger::collection::workers::running_workers;
 use crate::ledger::record::state::Invoice;
+use crate::ledger::worker::new_method::awaits_new_method;
 use crate::reply::{InvoiceView, ScanPage};
 use crate::sums_question::OpenMatters;
 use crate::unnamed;
@@ -27,7 +29,7 @@ impl Ledger {
             let mut unfinished = Unfinished::new(&invoice.id, case, invoice.balance().due);
             unfinished.awaits_customer_since = case
                 .reason()
-                .and_then(|reason| invoice.awaits_customer_since(reason));
+                .and_then(|reason| awaits_customer_since(invoice, reason));
             unfinished.is_due_in_question = self.are_sums_in_question(invoice);
             unfinished.currency = invoice.currency();
             unfinished.due_at = invoice.submission.as_ref().map(|debt| debt.due_at);
@@ -48,10 +50,10 @@ impl Ledger {
                 && reason.is_some_and(|reason| !unnamed::payments_in(reason.as_str()).is_empty()),
             step: next_step_for_readers(self, invoice).map(|step| step.kind),
             has_finding: invoice.extension.has_finding.is_some(),
-            is_changed: invoice.asks_about_version()
-                && invoice.open_matter() == Some(PersonReason::InvoiceChanged),
+            is_changed: asks_about_version(invoice)
+                && open_matter(invoice) == Some(PersonReason::InvoiceChanged),
             may_lack_payments: invoice.asks_about_look_up()
-                && invoice.open_matter() == Some(PersonReason::NoPaymentFound),
+                && open_matter(invoice) == Some(PersonReason::NoPaymentFound),
             books_differ: invoice
                 .books()
                 .is_some_and(|books| books.differs_since.is_some()),
@@ -113,7 +115,7 @@ impl Ledger {
                     .is_some_and(|reason| wanted.is_none_or(|wanted| wanted == reason))
             }
             CollectionFilter::AwaitsNewMethod => {
-                invoice.awaits_new_method(self.cx.wall_latest()).is_some()
+                awaits_new_method(invoice, self.cx.wall_latest()).is_some()
             }
         };
         scan(self.ids_after(after), limit, |id| {

@@ -11,10 +11,13 @@ use crate::journal_view::{ActionKind, JournalView, UndoWarning, UndoableAction};
 use crate::ledger::Ledger;
 use crate::ledger::money::additions::takes_totals;
 use crate::ledger::money::returns::dispute_stage;
+use crate::ledger::own_charge::payment::questions::is_own_excess_unsure;
+use crate::ledger::own_charge::payment::reversals::is_only_implied;
 use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::row::highest_accepted;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::ledger::replay::release_4::next_step::next_step_v4;
+use crate::ledger::replay::release_4::rebalance::stop_reason_v4;
 use crate::ledger::worker::rows::missing_total::hides_excess;
 use crate::ledger::worker::rows::readings::books_view;
 use crate::release::JOURNAL;
@@ -59,7 +62,7 @@ pub(super) fn money_view(ledger: &Ledger, invoice: &Invoice) -> MoneyView {
                 balance: invoice.balance_v4(),
                 entries,
                 is_cancelled: invoice.is_cancelled_v4(),
-                stop_reason: invoice.stop_reason_v4(),
+                stop_reason: stop_reason_v4(invoice),
                 next_step: next_step_v4(ledger, invoice),
                 journal,
             }
@@ -277,7 +280,7 @@ impl Ledger {
 fn hides_own_excess(cx: &Context, invoice: &Invoice) -> bool {
     cx.has(Addition::OwnPayments)
         && invoice.has_own_charges()
-        && invoice.is_own_excess_unsure()
+        && is_own_excess_unsure(invoice)
         && rule!(NoRefundOfPaymentInQuestion)
 }
 
@@ -294,7 +297,8 @@ impl Ledger {
             || invoice.share_question().is_some()
             || invoice.asks_about_look_up();
         // No attempt and no news has told the amount of such a payment.
-        let is_guessed = |line: &Line| line.is_from_outside() && invoice.is_only_implied(line.id());
+        let is_guessed =
+            |line: &Line| line.is_from_outside() && is_only_implied(invoice, line.id());
         let typed: u64 = account
             .book
             .payments()
@@ -319,8 +323,7 @@ impl Ledger {
                 .next_step(invoice, account)
                 .is_some_and(|step| step.kind == NextStepKind::SplitPayment);
         let is_own_unsure = hides_own_excess(&self.cx, invoice);
-        if hides_excess(&self.cx, invoice, account) || may_be_owed || awaits_split || is_own_unsure
-        {
+        if hides_excess(&self.cx, account) || may_be_owed || awaits_split || is_own_unsure {
             balance.to_refund = 0;
         }
         balance

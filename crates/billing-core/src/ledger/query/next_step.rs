@@ -5,12 +5,14 @@ use billing_account::{Account, Question};
 
 use crate::debt::{InvoiceNextStep, NextStepKind};
 use crate::ledger::Ledger;
+use crate::ledger::collection::matters::asks_for_total;
 use crate::ledger::money::additions::takes_totals;
 use crate::ledger::money::next_step::{
     step, step_about_entry, step_about_lost_change, step_about_overpayment, step_outside_review,
 };
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::ledger::replay::release_4::next_step::next_step_v4;
+use crate::ledger::sharing::candidates::offers_of;
 use crate::ledger::worker::rows::missing_total::{hides_excess, needs_total};
 
 /// Returns the next step of [`money_view`].
@@ -78,7 +80,7 @@ impl Ledger {
     }
 
     fn step_about_shares(&self, invoice: &Invoice, account: &Account) -> Option<InvoiceNextStep> {
-        for offer in invoice.offers() {
+        for offer in offers_of(invoice) {
             if let Some(other) = self.invoices_awaiting_split(invoice, &offer.id).next() {
                 let lacking = other.account().sums.lacking();
                 return Some(InvoiceNextStep {
@@ -125,10 +127,10 @@ impl Ledger {
         }
         let needs_total = needs_total(&self.cx, invoice, account);
         let asks = match step.as_ref().map(|step| step.kind) {
-            None => needs_total || invoice.asks_for_total(account),
+            None => needs_total || asks_for_total(invoice, account),
             Some(
                 NextStepKind::Refund | NextStepKind::KeepOrRefund | NextStepKind::AwaitDispute,
-            ) => hides_excess(&self.cx, invoice, account),
+            ) => hides_excess(&self.cx, account),
             // The answer about a closed row is a confirmation, which a refund in question prevents.
             Some(NextStepKind::ListPayment) => {
                 let is_refund_unclear = account.asked(Question::RefundPurpose).next().is_some();
@@ -143,7 +145,7 @@ impl Ledger {
             }
             Some(NextStepKind::CheckDispute | NextStepKind::RecordLostEntries) => needs_total,
             // The sum in question would rest on a guess, and the answer would outlast it.
-            Some(NextStepKind::ExplainRefund) => hides_excess(&self.cx, invoice, account),
+            Some(NextStepKind::ExplainRefund) => hides_excess(&self.cx, account),
             // A rise from the query `total` is no guess.
             Some(NextStepKind::AcceptRise) => needs_total && !invoice.has_read_sums(),
             Some(_) => false,

@@ -12,7 +12,9 @@ use crate::ids::{IdempotencyKey, InvoiceId, Reference, WallTime};
 use crate::journal::FactKind;
 use crate::ledger::Ledger;
 use crate::ledger::own_charge::invoice::changes::own_invoice_of;
-use crate::ledger::own_charge::state::own_refusal;
+use crate::ledger::own_charge::invoice::events::event_view_of;
+use crate::ledger::own_charge::payment::tracked::holds_entry;
+use crate::ledger::own_charge::state::{check_is_own, own_refusal};
 use crate::ledger::record::state::Invoice;
 use crate::ledger::tables::listing::SearchKey;
 use crate::ledger::tables::packed::unpack;
@@ -31,7 +33,7 @@ impl Ledger {
     /// Refuses an invoice in memory that workers charge, or may charge.
     pub fn check_not_of_workers(&self, id: &InvoiceId) -> Result<(), Rejection> {
         let known = self.invoices.peek(id);
-        known.map_or(Ok(()), |invoice| invoice.check_is_own())
+        known.map_or(Ok(()), |invoice| check_is_own(&invoice))
     }
 
     /// Returns what an application sees of its invoice. `archived` is its record, if it has left the
@@ -49,7 +51,7 @@ impl Ledger {
             let invoice = id.clone();
             return Err(Rejection::NotFound { invoice });
         };
-        invoice.check_is_own()?;
+        check_is_own(&invoice)?;
         Ok(own_invoice_of(
             &self.cx,
             &invoice,
@@ -68,7 +70,7 @@ impl Ledger {
         let archived = archived.and_then(unpack).map(Cow::Owned);
         let invoice = archived.or_else(|| self.invoices.peek(id))?;
         let is_invoice = !invoice.is_lease_only() || invoice.has_own_charges();
-        is_invoice.then(|| invoice.event_view(self.sum_to_refund(&invoice)))
+        is_invoice.then(|| event_view_of(&invoice, self.sum_to_refund(&invoice)))
     }
 
     /// Tells the leader whether this Begin can be a probe. None: it would open no attempt. A wrong
@@ -118,7 +120,7 @@ impl Ledger {
     /// Returns the payments of an invoice, or None if it is unknown or archived.
     #[must_use]
     pub fn held_payments(&self, id: &InvoiceId) -> Option<Vec<HeldPayment>> {
-        Some(self.invoices.peek(id)?.held_payments())
+        self.invoices.peek(id).as_deref().map(payments_held_by)
     }
 }
 
@@ -126,39 +128,37 @@ impl HeldPayment {
     /// Returns the payments of an archived invoice, or None if the bytes are no archived record.
     #[must_use]
     pub fn in_record(record: &[u8]) -> Option<Vec<Self>> {
-        unpack(record).as_ref().map(Invoice::held_payments)
+        unpack(record).as_ref().map(payments_held_by)
     }
 }
 
-impl Invoice {
-    /// Returns the payments that count and have an id of the provider. Transfers and the shares of a
-    /// split are left out, because several invoices may have their ids.
-    fn held_payments(&self) -> Vec<HeldPayment> {
-        let mut held: Vec<HeldPayment> = Vec::new();
-        for fact in self.journal().iter() {
-            let FactKind::Entry(posting) = &fact.kind else {
-                continue;
-            };
-            let id = self.provider_id_of(&posting.id);
-            let is_derived =
-                IdempotencyKey::parse(id.as_str()).is_ok_and(|key| key.invoice == self.id);
-            if posting.kind == EntryKind::Payment
-                && posting.share_of.is_none()
-                && self.holds(&posting.id)
-                && !is_derived
-                && held.iter().all(|known| known.id != *id)
-            {
-                let tracked = self.tracked(id);
-                held.push(HeldPayment {
-                    invoice: self.id.clone(),
-                    id: id.clone(),
-                    has_own_charges: self.has_own_charges(),
-                    was_asked: tracked.is_some_and(|payment| payment.other_invoice.is_some()),
-                    recorded_at: fact.recorded_at,
-                    sequence: self.submission.as_ref().map_or(0, |debt| debt.sequence),
-                });
-            }
+/// Returns the payments that count and have an id of the provider. Transfers and the shares of a
+/// split are left out, because several invoices may have their ids.
+fn payments_held_by(invoice: &Invoice) -> Vec<HeldPayment> {
+    let mut held: Vec<HeldPayment> = Vec::new();
+    for fact in invoice.journal().iter() {
+        let FactKind::Entry(posting) = &fact.kind else {
+            continue;
+        };
+        let id = invoice.provider_id_of(&posting.id);
+        let is_derived =
+            IdempotencyKey::parse(id.as_str()).is_ok_and(|key| key.invoice == invoice.id);
+        if posting.kind == EntryKind::Payment
+            && posting.share_of.is_none()
+            && holds_entry(invoice, &posting.id)
+            && !is_derived
+            && held.iter().all(|known| known.id != *id)
+        {
+            let tracked = invoice.tracked(id);
+            held.push(HeldPayment {
+                invoice: invoice.id.clone(),
+                id: id.clone(),
+                has_own_charges: invoice.has_own_charges(),
+                was_asked: tracked.is_some_and(|payment| payment.other_invoice.is_some()),
+                recorded_at: fact.recorded_at,
+                sequence: invoice.submission.as_ref().map_or(0, |debt| debt.sequence),
+            });
         }
-        held
     }
+    held
 }

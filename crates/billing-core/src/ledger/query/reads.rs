@@ -23,7 +23,10 @@ use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::ledger::tables::index::is_listed;
 use crate::ledger::tables::listing::{Group, Listing, SearchKey};
+use crate::ledger::worker::new_method::awaits_new_method;
 use crate::ledger::worker::orders::requests::order_view;
+use crate::ledger::worker::repeats::step_about_repeats;
+use crate::ledger::worker::rows::readings::shows_closed_row;
 use crate::ledger::worker::rows::remainders::has_payments_query;
 use crate::limits::{ALL_PROVIDERS, PAGE_MAX};
 use crate::recent::merge_sorted;
@@ -576,7 +579,7 @@ impl Ledger {
             journal: money.journal,
             collection: collection_view(&self.cx, invoice),
             source: invoice.extension.row.as_ref().map(|row| row.source.clone()),
-            row_closed: invoice.shows_closed_row(),
+            row_closed: shows_closed_row(invoice),
             object: invoice.payable_object().map(|object| object.id.clone()),
             closing_object: invoice.object_to_close().is_some(),
             attempt_outdated: invoice.has_withdrawn_attempt() && !money.is_cancelled,
@@ -588,7 +591,7 @@ impl Ledger {
             awaits_debt: invoice.awaits_debt(),
             stop_reason: money.stop_reason,
             row_open: invoice.row_open(),
-            next_step: money.next_step.or_else(|| invoice.step_about_repeats()),
+            next_step: money.next_step.or_else(|| step_about_repeats(invoice)),
             customer_wait_ms: invoice.has_customer_attempt().then(|| {
                 let until = invoice.waiting_until;
                 until.map_or(0, |until| self.cx.scalars.now.ms_until(until))
@@ -656,7 +659,7 @@ fn collection_view(cx: &Context, invoice: &Invoice) -> Option<CollectionView> {
         let mut view = CollectionView::new(case);
         view.unpaid = invoice.extension.unpaid;
         view.retried_at = invoice.extension.retried_at;
-        view.tried_methods = invoice.awaits_new_method(cx.wall_latest()).cloned();
+        view.tried_methods = awaits_new_method(invoice, cx.wall_latest()).cloned();
         view.findings = finding_details(cx, invoice);
         view.found_payments = found_payments(cx, invoice);
         view.own_charge = own_charge_view(cx, invoice);

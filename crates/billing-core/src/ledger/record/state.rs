@@ -213,7 +213,7 @@ pub(crate) struct Lane {
 
 impl Invoice {
     /// Creates the record of an id that has no debt, lease or attempt yet.
-    pub(crate) fn new(id: InvoiceId) -> Self {
+    pub(super) fn new(id: InvoiceId) -> Self {
         Self {
             id,
             submission: None,

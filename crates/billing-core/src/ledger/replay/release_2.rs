@@ -1,6 +1,7 @@
 //! Payments in releases 1 and 2: an invoice has no balance, and exactly one whole payment pays it.
 
 use super::release_3::run_release_3;
+use super::release_4::entries::unstrike_v4;
 use crate::audit::AuditEvent;
 use crate::command::{
     AttemptOutcome, Charged, Command, MarkInvoicePaid, Resolution, ResolveCharge, StrikePayment,
@@ -10,6 +11,7 @@ use crate::ids::{AttemptNumber, FencingToken};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::attempts::{check_key, note_mode};
 use crate::ledger::attempt::invoices::{check_not_charged, close_invoice, put_in_review};
+use crate::ledger::attempt::payments::strike_charge;
 use crate::ledger::money::journal::raise_alarm;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -113,7 +115,7 @@ fn resolve_whole(
     charged: &Charged,
 ) -> Result<Reply, Rejection> {
     let number = resolve.key.number;
-    invoice.change().unstrike_v4(&charged.reference);
+    unstrike_v4(invoice.change(), &charged.reference);
     let confirmed = invoice.has_charge(&charged.reference);
     if !confirmed {
         record_whole(cx, invoice, number, FencingToken::NONE, charged)?;
@@ -155,7 +157,7 @@ fn mark_whole(
     };
     changed.charges.push(Charge::new(&charged, number));
     changed.slot.settle(number, reference);
-    changed.unstrike_v4(reference);
+    unstrike_v4(changed, reference);
     let what = AuditEvent::MarkedPaid {
         reference: reference.clone(),
     };
@@ -181,7 +183,7 @@ fn strike_whole(
             bound: "that of a payment which is recorded for the invoice".into(),
         });
     }
-    let number = invoice.change().strike(reference, &strike.evidence);
+    let number = strike_charge(invoice.change(), reference, &strike.evidence);
     let what = AuditEvent::PaymentStruck {
         reference: reference.clone(),
         evidence: strike.evidence.clone(),

@@ -1,16 +1,18 @@
 //! Submissions up to release 3: a debt has no owner, and is fixed from its first attempt on.
 
 use super::release_4::commands::takes_request_v4;
-use super::release_4::rows::{check_bounds, follow_row_v4};
+use super::release_4::rows::{check_bounds, follow_row_v4, follows_row_v4};
 use super::release_4::run_release_4;
 use crate::command::{Command, ReportRow, SubmitInvoice};
 use crate::debt::Owner;
 use crate::ledger::Ledger;
 use crate::ledger::attempt::invoices::{check_same_bill, store_submission};
 use crate::ledger::lease::holders::held_by_other;
+use crate::ledger::money::debts::check_owner;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::{InvoiceHandle, UNCHANGED};
 use crate::ledger::worker::orders::requests::place_order;
+use crate::ledger::worker::rows::remainders::check_source;
 use crate::rejection::Rejection;
 use crate::reply::Reply;
 
@@ -47,11 +49,11 @@ fn take_over_row(
     invoice: &mut InvoiceHandle,
     report: &ReportRow,
 ) -> Result<Reply, Rejection> {
-    invoice.check_owner(Owner::Source)?;
+    check_owner(invoice, Owner::Source)?;
     if report.closed {
-        invoice.check_source(&report.source)?;
+        check_source(invoice, &report.source)?;
     }
-    let reply = if invoice.follows_row_v4(report)? {
+    let reply = if follows_row_v4(invoice, report)? {
         UNCHANGED
     } else {
         submit_or_correct(cx, invoice, &report.submit)?

@@ -4,7 +4,9 @@
 use crate::ids::InvoiceId;
 use crate::ledger::Ledger;
 use crate::ledger::money::change::{change_money, follow_one_sum};
-use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::money::journal::open_journal;
+use crate::ledger::money::one_sum::is_read_alike;
+use crate::ledger::money::status::{MoneyChangeCause, review_reason};
 use crate::ledger::record::state::Phase;
 
 /// Converts the unsettled invoices that have money or a cancellation, in the order of their ids.
@@ -19,8 +21,8 @@ pub(super) fn convert_unsettled(ledger: &mut Ledger) {
     ids.sort_unstable();
     for id in ids {
         ledger.with_existing_invoice(&id, |cx, invoice| {
-            invoice.change().open_journal();
-            let is_asked = invoice.review_reason(&invoice.account()).is_some();
+            open_journal(invoice.change());
+            let is_asked = review_reason(invoice, &invoice.account()).is_some();
             if is_asked && !matches!(invoice.phase, Phase::Review(_)) {
                 change_money(cx, invoice, MoneyChangeCause::Other, |_, _| {});
             }
@@ -35,7 +37,7 @@ pub(crate) fn convert_own_invoices(ledger: &mut Ledger) {
     let mut ids: Vec<InvoiceId> = ledger
         .invoices
         .values()
-        .filter(|invoice| invoice.has_own_charges() && !invoice.is_plain())
+        .filter(|invoice| invoice.has_own_charges() && !is_read_alike(invoice))
         .map(|invoice| invoice.id.clone())
         .collect();
     ids.sort_unstable();

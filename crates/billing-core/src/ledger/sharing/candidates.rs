@@ -17,6 +17,7 @@ use crate::ledger::Ledger;
 use crate::ledger::money::awaited::record_early;
 use crate::ledger::money::change::change_money;
 use crate::ledger::money::entries::{check_entry, record_entry};
+use crate::ledger::money::payers::is_new_of_other_customer;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -76,7 +77,7 @@ impl Ledger {
             .unwrap_or_default();
         let is_left = self
             .invoice(holder)
-            .is_some_and(|invoice| invoice.may_have_some_of(id));
+            .is_some_and(|invoice| may_have_some_of(invoice, id));
         for other in listed.filter(|other| *other != holder && is_left) {
             let is_new = asked.len() < LISTED_ASKED_MAX && !asked.contains(other);
             if is_new && self.review_for_split(other, payment) {
@@ -85,7 +86,7 @@ impl Ledger {
             }
         }
         self.with_existing_invoice(holder, |_, invoice| {
-            invoice.change().offer_mut(id).listed = Some(asked);
+            offer_mut(invoice.change(), id).listed = Some(asked);
         });
     }
 
@@ -146,8 +147,8 @@ impl Ledger {
             return;
         };
         let account = paid.account();
-        let excess = account.sums.excess().min(paid.left_of(id));
-        let needed = if paid.payment_lists(id, other) || waits_for_any_excess(&self.cx, open) {
+        let excess = account.sums.excess().min(left_of(paid, id));
+        let needed = if payment_lists(paid, id, other) || waits_for_any_excess(&self.cx, open) {
             1
         } else {
             open.balance().due
@@ -165,7 +166,7 @@ impl Ledger {
             && self.review_for_split(other, payment)
         {
             self.with_existing_invoice(holder, |_, invoice| {
-                invoice.change().offer_mut(id);
+                offer_mut(invoice.change(), id);
             });
         }
     }
@@ -208,7 +209,7 @@ impl Ledger {
                 let fits_its_invoice = Some(entry.amount) == invoiced;
                 let was_due = has_due_date && Some(bill.due_at) <= entry.at();
                 let may_be_meant =
-                    was_due || !fits_its_invoice || paid.payment_lists(entry.id(), id);
+                    was_due || !fits_its_invoice || payment_lists(paid, entry.id(), id);
                 if may_be_meant && new.account().book.line(entry.id()).is_none() {
                     payments.push((paid.id.clone(), entry.id().clone()));
                 }
@@ -229,8 +230,7 @@ impl Ledger {
             .map(|submission| SearchKey::Customer(submission.customer.clone()))
             .into_iter()
             .flat_map(|key| self.index.listings.ids_with(&key, None));
-        invoice
-            .offers()
+        offers_of(invoice)
             .flat_map(|offer| offer.listed.iter().flatten())
             .chain(of_customer)
             .filter(|id| **id != invoice.id)
@@ -245,11 +245,11 @@ impl Ledger {
     ) -> impl Iterator<Item = &'a Invoice> + use<'a> {
         let payment = (holder.id.clone(), id.clone());
         self.related_invoices(holder)
-            .filter(move |invoice| invoice.awaits_split(&payment))
+            .filter(move |invoice| awaits_split(invoice, &payment))
     }
 
     pub(super) fn offer(&self, holder: &InvoiceId, id: &Reference) -> Option<&SharedPayment> {
-        self.invoice(holder)?.offers().find(|offer| offer.id == *id)
+        offers_of(self.invoice(holder)?).find(|offer| offer.id == *id)
     }
 
     /// Puts an invoice into REVIEW until an operator splits this payment. Returns false, and
@@ -280,9 +280,9 @@ pub(super) fn end_split_review(
     invoice: &mut InvoiceHandle,
     payment: &RecordedPayment,
 ) {
-    if invoice.awaits_split(payment) {
+    if awaits_split(invoice, payment) {
         change_money(cx, invoice, MoneyChangeCause::WaitEnded, |_, invoice| {
-            invoice.change().stop_awaiting(payment);
+            stop_awaiting(invoice.change(), payment);
         });
     }
 }
@@ -300,8 +300,8 @@ impl Ledger {
             .map(|invoice| invoice.id.clone())
             .collect();
         let has_excess = paid.account().sums.excess() > 0;
-        let has_shares = !paid.recipients_of(id).is_empty();
-        if !asked.is_empty() && paid.may_have_some_of(id) && (lists_others || has_excess) {
+        let has_shares = !recipients_of(paid, id).is_empty();
+        if !asked.is_empty() && may_have_some_of(paid, id) && (lists_others || has_excess) {
             return;
         }
         for other in asked.iter().chain([holder]) {
@@ -316,73 +316,77 @@ impl Ledger {
     }
 }
 
-impl Invoice {
-    /// Returns this invoice's payments that are, or may be, shared with other invoices.
-    pub(crate) fn offers(&self) -> impl Iterator<Item = &SharedPayment> {
-        self.extension
-            .sharing
-            .iter()
-            .flat_map(|sharing| &sharing.offered)
-    }
+/// Returns this invoice's payments that are, or may be, shared with other invoices.
+pub(crate) fn offers_of(invoice: &Invoice) -> impl Iterator<Item = &SharedPayment> {
+    invoice
+        .extension
+        .sharing
+        .iter()
+        .flat_map(|sharing| &sharing.offered)
+}
 
-    /// Whether this invoice's payment `id` has listed `other` while that was open.
-    fn payment_lists(&self, id: &Reference, other: &InvoiceId) -> bool {
-        let offer = self.offers().find(|offer| offer.id == *id);
-        offer.is_some_and(|offer| offer.listed.iter().flatten().any(|listed| listed == other))
-    }
+/// Whether this invoice's payment `id` has listed `other` while that was open.
+fn payment_lists(invoice: &Invoice, id: &Reference, other: &InvoiceId) -> bool {
+    let offer = offers_of(invoice).find(|offer| offer.id == *id);
+    offer.is_some_and(|offer| offer.listed.iter().flatten().any(|listed| listed == other))
+}
 
-    /// Whether the debt has had any correction, or another sum is owed than was stated, as after a
-    /// late fee. The ledger does not keep each former amount.
-    fn has_changed_debt(&self) -> bool {
-        let stated = self.submission.as_ref().map(|bill| bill.amount.get());
-        self.stated().is_some_and(|stated| stated.revision > 1)
-            || stated.is_some_and(|amount| amount != self.balance().owed)
-    }
+/// Whether the debt has had any correction, or another sum is owed than was stated, as after a
+/// late fee. The ledger does not keep each former amount.
+fn has_changed_debt(invoice: &Invoice) -> bool {
+    let stated = invoice.submission.as_ref().map(|bill| bill.amount.get());
+    invoice.stated().is_some_and(|stated| stated.revision > 1)
+        || stated.is_some_and(|amount| amount != invoice.balance().owed)
+}
 
-    pub(super) fn awaits_split(&self, payment: &RecordedPayment) -> bool {
-        self.extension
-            .sharing
-            .iter()
-            .any(|sharing| sharing.questions.contains(payment))
-    }
+pub(super) fn awaits_split(invoice: &Invoice, payment: &RecordedPayment) -> bool {
+    invoice
+        .extension
+        .sharing
+        .iter()
+        .any(|sharing| sharing.questions.contains(payment))
+}
 
-    /// Returns how much of this payment was not refunded, disputed or given to another invoice.
-    fn left_of(&self, id: &Reference) -> u64 {
-        self.account().book.line(id).map_or(0, |line| line.left())
-    }
+/// Returns how much of this payment was not refunded, disputed or given to another invoice.
+fn left_of(invoice: &Invoice, id: &Reference) -> u64 {
+    invoice
+        .account()
+        .book
+        .line(id)
+        .map_or(0, |line| line.left())
+}
 
-    /// Whether some of this payment is left, or an operator may still say that it counts.
-    fn may_have_some_of(&self, id: &Reference) -> bool {
-        let account = self.account();
-        let line = account.book.line(id);
-        line.is_some_and(|line| line.left() > 0 || line.is_payer_asked)
-    }
+/// Whether some of this payment is left, or an operator may still say that it counts.
+fn may_have_some_of(invoice: &Invoice, id: &Reference) -> bool {
+    let account = invoice.account();
+    let line = account.book.line(id);
+    line.is_some_and(|line| line.left() > 0 || line.is_payer_asked)
+}
 
-    pub(super) fn stop_awaiting(&mut self, payment: &RecordedPayment) {
-        self.change_sharing(|sharing| sharing.questions.retain(|question| question != payment));
-    }
+pub(super) fn stop_awaiting(invoice: &mut Invoice, payment: &RecordedPayment) {
+    invoice.change_sharing(|sharing| sharing.questions.retain(|question| question != payment));
+}
 
-    pub(super) fn offer_mut(&mut self, id: &Reference) -> &mut SharedPayment {
-        let offered = &mut self.extension.sharing.get_or_insert_default().offered;
-        let at = offered
-            .iter()
-            .position(|offer| offer.id == *id)
-            .unwrap_or(offered.len());
-        if at == offered.len() {
-            offered.push(SharedPayment {
-                id: id.clone(),
-                listed: None,
-                shares: Vec::new(),
-            });
-        }
-        &mut offered[at]
+pub(super) fn offer_mut<'a>(invoice: &'a mut Invoice, id: &Reference) -> &'a mut SharedPayment {
+    let offered = &mut invoice.extension.sharing.get_or_insert_default().offered;
+    let at = offered
+        .iter()
+        .position(|offer| offer.id == *id)
+        .unwrap_or(offered.len());
+    if at == offered.len() {
+        offered.push(SharedPayment {
+            id: id.clone(),
+            listed: None,
+            shares: Vec::new(),
+        });
     }
+    &mut offered[at]
 }
 
 /// Whether an overpayment of any size may be meant for this invoice, because the customer may have
 /// paid its former amount. Release 6 stops it only for one that covers all that is due.
 fn waits_for_any_excess(cx: &Context, invoice: &Invoice) -> bool {
-    cx.has(Addition::ChangedDebtsWait) && invoice.has_changed_debt()
+    cx.has(Addition::ChangedDebtsWait) && has_changed_debt(invoice)
 }
 
 impl Ledger {
@@ -411,7 +415,7 @@ impl Ledger {
         }
         let id = &record.invoice;
         let invoice = self.invoice(id);
-        if invoice.is_some_and(|invoice| invoice.is_new_of_other_customer(report)) {
+        if invoice.is_some_and(|invoice| is_new_of_other_customer(invoice, report)) {
             self.on_invoice(id, report, record_void_payment)?;
         }
         // For a void payment this is a repeat, which adds its dispute and the listed invoices.
@@ -420,22 +424,20 @@ impl Ledger {
     }
 }
 
-impl Invoice {
-    /// Returns the invoices that have ever had a share of this payment, the earliest first.
-    pub(super) fn recipients_of(&self, id: &Reference) -> Vec<InvoiceId> {
-        let mut recipients = Vec::new();
-        for fact in self.journal().iter() {
-            if let FactKind::Split {
-                payment,
-                to,
-                amount: 1..,
-            } = &fact.kind
-                && payment == id
-                && !recipients.contains(to)
-            {
-                recipients.push(to.clone());
-            }
+/// Returns the invoices that have ever had a share of this payment, the earliest first.
+pub(super) fn recipients_of(invoice: &Invoice, id: &Reference) -> Vec<InvoiceId> {
+    let mut recipients = Vec::new();
+    for fact in invoice.journal().iter() {
+        if let FactKind::Split {
+            payment,
+            to,
+            amount: 1..,
+        } = &fact.kind
+            && payment == id
+            && !recipients.contains(to)
+        {
+            recipients.push(to.clone());
         }
-        recipients
     }
+    recipients
 }

@@ -6,7 +6,7 @@
 
 use billing_account::{Account, Line};
 
-use super::candidates::end_split_review;
+use super::candidates::{awaits_split, end_split_review, offer_mut, recipients_of};
 use crate::audit::AuditEvent;
 use crate::command::{RecordEntry, SplitPayment};
 use crate::debt::Awaited;
@@ -16,7 +16,9 @@ use crate::journal::{FactKind, Origin, Posting};
 use crate::ledger::Ledger;
 use crate::ledger::money::change::change_money;
 use crate::ledger::money::entries::record_money_in;
-use crate::ledger::money::journal::{append_fact, append_from, audit_entry, posting_of};
+use crate::ledger::money::journal::{
+    append_fact, append_from, audit_entry, check_entry_limit, check_room, posting_of,
+};
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::money::undo::audit_correction;
 use crate::ledger::record::context::Context;
@@ -43,7 +45,7 @@ impl Ledger {
         let given = self.check_split(split, even_if_unknown)?;
         let is_asked = self
             .invoice(&split.to)
-            .is_some_and(|to| to.awaits_split(&payment));
+            .is_some_and(|to| awaits_split(to, &payment));
         if amount != given || is_asked {
             let cause = if given > 0 {
                 MoneyChangeCause::Correction
@@ -135,10 +137,10 @@ impl Ledger {
             let bound = format!("at most {most}, by the payment's rest and the other invoice's");
             return Err(invalid("amount_minor", bound));
         }
-        from.check_room()?;
+        check_room(from)?;
         if let (Some(to), Some(other)) = (to, &other) {
-            to.check_room()?;
-            to.check_entry_limit(other)?;
+            check_room(to)?;
+            check_entry_limit(to, other)?;
             to.next_number()?;
         }
         Ok(given)
@@ -173,7 +175,7 @@ impl Ledger {
                         amount,
                     },
                 );
-                invoice.change().offer_mut(id);
+                offer_mut(invoice.change(), id);
             });
         });
         let _ = self.with_invoice(to, |cx, invoice| end_split_review(cx, invoice, payment));
@@ -241,7 +243,7 @@ impl Ledger {
         };
         let mut available = if payment.counts { payment.amount } else { 0 };
         let mut not_lost = available.saturating_sub(payment.lost);
-        for to in paid.recipients_of(id) {
+        for to in recipients_of(paid, id) {
             let wanted = account.book.share(id, &to).map_or(0, |share| share.amount);
             let amount = wanted.min(available);
             let kept = amount.min(not_lost);

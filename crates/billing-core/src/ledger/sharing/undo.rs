@@ -4,6 +4,7 @@ use super::splits::check_keeps_outflows;
 use crate::command::StrikePayment;
 use crate::ids::InvoiceId;
 use crate::ledger::Ledger;
+use crate::ledger::money::journal::check_room;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::money::undo::strike_entry;
 use crate::ledger::record::context::Context;
@@ -61,7 +62,7 @@ impl Ledger {
             .filter(|holder| holder.account().book.share(id, &strike.invoice).is_some());
         if let Some((share, holder)) = share.zip(holder) {
             check_keeps_outflows(share, 0)?;
-            holder.check_room()?;
+            check_room(holder)?;
             let payment = (holder.id.clone(), id.clone());
             self.append_split(&payment, &strike.invoice, 0, MoneyChangeCause::Other);
         }

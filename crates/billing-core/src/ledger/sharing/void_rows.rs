@@ -7,6 +7,7 @@
 
 use billing_account::Account;
 
+use super::candidates::{offer_mut, stop_awaiting};
 use crate::audit::AuditEvent;
 use crate::command::ReportVoidRow;
 use crate::ids::{CustomerId, Detail, FencingToken, InvoiceId, Reference};
@@ -15,11 +16,12 @@ use crate::ledger::Ledger;
 use crate::ledger::attempt::invoices::check_not_charged;
 use crate::ledger::money::additions::takes_totals;
 use crate::ledger::money::change::change_money;
-use crate::ledger::money::journal::{append_fact, append_from};
+use crate::ledger::money::journal::{append_fact, append_from, check_room};
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::{InvoiceHandle, UNCHANGED};
 use crate::ledger::record::state::Invoice;
+use crate::ledger::worker::rows::remainders::check_source;
 use crate::limits::ENTRIES_MAX;
 use crate::rejection::{Bound, Rejection, invalid};
 use crate::reply::Reply;
@@ -38,9 +40,9 @@ impl Ledger {
     pub(crate) fn report_void_row(&mut self, report: &ReportVoidRow) -> Result<Reply, Rejection> {
         let void = self.known_invoice(&report.void)?;
         let copy = self.known_invoice(&report.copy)?;
-        copy.check_source(&report.source)?;
-        let customer = void.customer_of_row();
-        if void.id == copy.id || customer.is_none() || customer != copy.customer_of_row() {
+        check_source(copy, &report.source)?;
+        let customer = customer_of_row(void);
+        if void.id == copy.id || customer.is_none() || customer != customer_of_row(copy) {
             let bound = "that of another row of the same customer";
             return Err(invalid("void_invoice_id", bound));
         }
@@ -102,7 +104,7 @@ impl Ledger {
         if void.unresolved_attempt().is_some() {
             check_not_charged(void)?;
         }
-        void.check_room()?;
+        check_room(void)?;
         let moved = match answer.recipient() {
             Some(to) => Some((to, self.parts_to_move(void, &account, to)?)),
             None => None,
@@ -175,7 +177,7 @@ impl Ledger {
                 parts.push((id.clone(), given + part));
             }
         }
-        copy.check_room()?;
+        check_room(copy)?;
         copy.next_number()?;
         Bound::ChargesPerInvoice.check(other.book.lines.len() + parts.len(), ENTRIES_MAX)?;
         Ok(parts)
@@ -197,7 +199,7 @@ fn split_off(cx: &mut Context, void: &mut InvoiceHandle, to: &InvoiceId, parts: 
             amount: *amount,
         };
         append_from(cx, Origin::Ledger, void, split);
-        void.change().offer_mut(payment);
+        offer_mut(void.change(), payment);
     }
 }
 
@@ -209,8 +211,7 @@ impl Ledger {
             change_money(cx, copy, MoneyChangeCause::WaitEnded, |cx, copy| {
                 copy.change().extension.awaited_void_row = None;
                 for (payment, _) in parts {
-                    copy.change()
-                        .stop_awaiting(&(void.clone(), payment.clone()));
+                    stop_awaiting(copy.change(), &(void.clone(), payment.clone()));
                     let payment = payment.clone();
                     append_from(cx, Origin::Ledger, copy, FactKind::NotDeducted { payment });
                 }
@@ -247,7 +248,7 @@ impl Ledger {
                     change_money(cx, copy, MoneyChangeCause::WaitEnded, |_, copy| {
                         copy.change().extension.awaited_void_row = None;
                         if is_lost {
-                            copy.change().fail_after_loss_of(id);
+                            fail_after_loss_of(copy.change(), id);
                         }
                     });
                 }
@@ -269,24 +270,22 @@ impl Ledger {
     }
 }
 
-impl Invoice {
-    /// Returns the customer, or None if the invoice comes from no table.
-    fn customer_of_row(&self) -> Option<&CustomerId> {
-        self.extension.row.as_ref()?;
-        Some(&self.submission.as_ref()?.customer)
-    }
+/// Returns the customer, or None if the invoice comes from no table.
+fn customer_of_row(invoice: &Invoice) -> Option<&CustomerId> {
+    invoice.extension.row.as_ref()?;
+    Some(&invoice.submission.as_ref()?.customer)
+}
 
-    /// Makes a copy FAILED when its review ends. A new payment method does not restart it.
-    fn fail_after_loss_of(&mut self, void: &InvoiceId) {
-        let reason = format!(
-            "it may replace the void row {void}, whose payment was struck or taken back: retry \
-             only if the customer has really not paid"
-        );
-        let schedule = self.extension.suspended.get_or_insert_default();
-        schedule.was_failed = true;
-        schedule.reason = Detail::new(&reason).ok();
-        self.extension.tried_methods = None;
-    }
+/// Makes a copy FAILED when its review ends. A new payment method does not restart it.
+fn fail_after_loss_of(invoice: &mut Invoice, void: &InvoiceId) {
+    let reason = format!(
+        "it may replace the void row {void}, whose payment was struck or taken back: retry \
+         only if the customer has really not paid"
+    );
+    let schedule = invoice.extension.suspended.get_or_insert_default();
+    schedule.was_failed = true;
+    schedule.reason = Detail::new(&reason).ok();
+    invoice.extension.tried_methods = None;
 }
 
 /// Returns what `copy` stores about the invoice `void`, whose account this is.

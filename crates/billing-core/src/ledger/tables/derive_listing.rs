@@ -9,7 +9,9 @@ use crate::entry::EntryView;
 use crate::ids::Reference;
 use crate::journal::FactKind;
 use crate::journal_view::Movement;
+use crate::ledger::own_charge::payment::questions::is_own_excess_unsure;
 use crate::ledger::record::state::Invoice;
+use crate::ledger::worker::rows::missing_total::guesses_excess;
 use crate::reply::InvoiceStatus;
 
 impl Listing {
@@ -22,10 +24,7 @@ impl Listing {
         Self {
             sequence: (!invoice.is_lease_only()).then_some(sequence),
             customer: CustomerKeys::of(invoice),
-            references: charged
-                .chain(invoice.later_payment_ids())
-                .cloned()
-                .collect(),
+            references: charged.chain(later_payment_ids(invoice)).cloned().collect(),
             own_names: OwnNames::of(invoice),
             groups: amounts.map(groups_above_zero).unwrap_or_default(),
             due_on: submission.map(|submission| Day::of(submission.due_at)),
@@ -144,9 +143,7 @@ fn amounts(invoice: &Invoice) -> Option<GroupAmounts> {
 
 fn is_refund_unsure(invoice: &Invoice) -> bool {
     let account = invoice.account();
-    invoice.guesses_excess(&account)
-        || account.is_cancelled_debt_paid()
-        || invoice.is_own_excess_unsure()
+    guesses_excess(&account) || account.is_cancelled_debt_paid() || is_own_excess_unsure(invoice)
 }
 
 fn awaiting(invoice: &Invoice) -> Option<GroupAmounts> {
@@ -189,16 +186,20 @@ fn has_undecided_excess(invoice: &Invoice) -> bool {
     }
 }
 
-impl Invoice {
-    /// Returns the provider's ids of the payments that were first recorded without one. Leaves out
-    /// the attempts of release 6, because their archived records are indexed already.
-    fn later_payment_ids(&self) -> impl Iterator<Item = &Reference> {
-        self.slot
-            .attempts()
-            .iter()
-            .filter(|attempt| attempt.extension.began_at.is_some())
-            .filter_map(|attempt| attempt.own()?.alias.as_ref())
-            .map(|alias| &alias.provider_id)
-            .chain(self.joined_payments().into_iter().map(|(second, _)| second))
-    }
+/// Returns the provider's ids of the payments that were first recorded without one. Leaves out
+/// the attempts of release 6, because their archived records are indexed already.
+fn later_payment_ids(invoice: &Invoice) -> impl Iterator<Item = &Reference> {
+    invoice
+        .slot
+        .attempts()
+        .iter()
+        .filter(|attempt| attempt.extension.began_at.is_some())
+        .filter_map(|attempt| attempt.own()?.alias.as_ref())
+        .map(|alias| &alias.provider_id)
+        .chain(
+            invoice
+                .joined_payments()
+                .into_iter()
+                .map(|(second, _)| second),
+        )
 }

@@ -12,6 +12,7 @@ use super::listings::Listings;
 use crate::cow::CowMap;
 use crate::ids::{ClusterTime, FencingToken, InvoiceId};
 use crate::journal::Fact;
+use crate::ledger::collection::matters::open_matter;
 use crate::ledger::record::state::{DueKey, IndexEntries, Invoice, Lane};
 use crate::limits::{ARCHIVED_ATTEMPTS_MAX, ARCHIVED_FACTS_MAX};
 use crate::recent::RecentSet;
@@ -194,153 +195,151 @@ impl<K: Ord + Clone> LaneQueues<K> {
     }
 }
 
-impl Invoice {
-    /// Whether the record can be archived: it is small enough for one log entry, has no unresolved
-    /// attempt, shares no payment and needs no person. Nearly all PAID and CANCELLED records can.
-    fn fits_archive(&self) -> bool {
-        let struck = self.notes.as_ref().map_or(0, |notes| notes.struck.len());
-        let entries = self.extension.entries.as_ref().map_or(0, Vec::len);
-        let row = self.extension.row.as_ref();
-        let counted = row.map_or(0, |row| {
-            row.counted.len() + row.closed_by.iter().flatten().count()
-        });
-        let rise = self.extension.rise.as_ref();
-        let raised = rise.map_or(0, |rise| rise.counted.len());
-        let books = self.extension.books.iter();
-        let readings = books.flat_map(|books| books.answered.iter().chain([&books.reading]));
-        let listed: usize = readings.map(|reading| reading.listed.len()).sum();
-        let payers = self.extension.former_payers.as_ref().map_or(0, Vec::len);
-        let kept = self.extension.kept_payments.as_ref().map_or(0, Vec::len);
-        let facts = self
-            .extension
-            .journal
-            .iter()
-            .flatten()
-            .map(Fact::ids)
-            .sum::<usize>();
-        let declines = self
-            .extension
-            .suspended
-            .as_ref()
-            .map_or(0, |before| before.declines.len());
-        // The holders' names can double the size of an own attempt.
-        let continued = self
-            .slot
-            .attempts()
-            .iter()
-            .filter(|attempt| attempt.own().is_some() && attempt.taken_over)
-            .count();
-        let running = self
-            .slot
-            .attempts()
-            .iter()
-            .filter(|attempt| {
-                attempt
-                    .extension
-                    .running_holders
-                    .as_ref()
-                    .is_some_and(|all| all.len() > 1)
-            })
-            .count();
-        // A version and all retry ids together are smaller than an attempt.
-        let changes = self.extension.version.is_some() || self.extension.retry_ids.is_some();
-        let payments = self.tracked_payments().len() / PAYMENTS_PER_ATTEMPT;
-        let extension = &self.extension;
-        let dates = extension.return_dates.as_ref().map_or(0, Vec::len) / PAYMENTS_PER_ATTEMPT;
-        let unrecorded = extension.unrecorded_news.as_ref().map_or(0, Vec::len);
-        // Early news can have a long reference and long evidence.
-        let news = 2 * extension.early_news.as_ref().map_or(0, Vec::len) + unrecorded + dates;
-        let own = continued + running + payments + news + usize::from(changes);
-        self.slot.attempts().len() + own + declines + facts / FACTS_PER_ATTEMPT <= ARCHIVED_ATTEMPTS_MAX
-            && facts <= ARCHIVED_FACTS_MAX
-            && entries + counted + raised + listed + payers + kept <= ARCHIVED_ATTEMPTS_MAX
-            && self.charges.len() + struck <= ARCHIVED_ATTEMPTS_MAX
-            && self.unresolved_attempt().is_none()
-            // A dispute of a shared payment changes all of its invoices.
-            && self.extension.sharing.is_none()
-            && self.open_matter().is_none()
-    }
+/// Whether the record can be archived: it is small enough for one log entry, has no unresolved
+/// attempt, shares no payment and needs no person. Nearly all PAID and CANCELLED records can.
+fn fits_archive(invoice: &Invoice) -> bool {
+    let struck = invoice.notes.as_ref().map_or(0, |notes| notes.struck.len());
+    let entries = invoice.extension.entries.as_ref().map_or(0, Vec::len);
+    let row = invoice.extension.row.as_ref();
+    let counted = row.map_or(0, |row| {
+        row.counted.len() + row.closed_by.iter().flatten().count()
+    });
+    let rise = invoice.extension.rise.as_ref();
+    let raised = rise.map_or(0, |rise| rise.counted.len());
+    let books = invoice.extension.books.iter();
+    let readings = books.flat_map(|books| books.answered.iter().chain([&books.reading]));
+    let listed: usize = readings.map(|reading| reading.listed.len()).sum();
+    let payers = invoice.extension.former_payers.as_ref().map_or(0, Vec::len);
+    let kept = invoice.extension.kept_payments.as_ref().map_or(0, Vec::len);
+    let facts = invoice
+        .extension
+        .journal
+        .iter()
+        .flatten()
+        .map(Fact::ids)
+        .sum::<usize>();
+    let declines = invoice
+        .extension
+        .suspended
+        .as_ref()
+        .map_or(0, |before| before.declines.len());
+    // The holders' names can double the size of an own attempt.
+    let continued = invoice
+        .slot
+        .attempts()
+        .iter()
+        .filter(|attempt| attempt.own().is_some() && attempt.taken_over)
+        .count();
+    let running = invoice
+        .slot
+        .attempts()
+        .iter()
+        .filter(|attempt| {
+            attempt
+                .extension
+                .running_holders
+                .as_ref()
+                .is_some_and(|all| all.len() > 1)
+        })
+        .count();
+    // A version and all retry ids together are smaller than an attempt.
+    let changes = invoice.extension.version.is_some() || invoice.extension.retry_ids.is_some();
+    let payments = invoice.tracked_payments().len() / PAYMENTS_PER_ATTEMPT;
+    let extension = &invoice.extension;
+    let dates = extension.return_dates.as_ref().map_or(0, Vec::len) / PAYMENTS_PER_ATTEMPT;
+    let unrecorded = extension.unrecorded_news.as_ref().map_or(0, Vec::len);
+    // Early news can have a long reference and long evidence.
+    let news = 2 * extension.early_news.as_ref().map_or(0, Vec::len) + unrecorded + dates;
+    let own = continued + running + payments + news + usize::from(changes);
+    invoice.slot.attempts().len() + own + declines + facts / FACTS_PER_ATTEMPT <= ARCHIVED_ATTEMPTS_MAX
+        && facts <= ARCHIVED_FACTS_MAX
+        && entries + counted + raised + listed + payers + kept <= ARCHIVED_ATTEMPTS_MAX
+        && invoice.charges.len() + struck <= ARCHIVED_ATTEMPTS_MAX
+        && invoice.unresolved_attempt().is_none()
+        // A dispute of a shared payment changes all of its invoices.
+        && invoice.extension.sharing.is_none()
+        && open_matter(invoice).is_none()
+}
 
-    /// Returns when a worker may claim this IN_DOUBT invoice, or None if only an operator, a
-    /// webhook or its application can end the attempt.
-    fn in_doubt_claimable_at(&self, attempt: &Attempt) -> Option<ClusterTime> {
-        let sendable = attempt.state == AttemptState::Open && self.next_try < attempt.not_after;
-        if attempt.own().is_some() {
-            None
-        } else if sendable || attempt.state == AttemptState::Withdrawn || attempt.is_by_customer() {
-            // A payment can be cancelled at the provider at any time.
-            Some(self.next_try)
-        } else if attempt.can_look_up() {
-            // One millisecond later, so that a look-up under the new lease counts.
-            Some(self.next_try.max(attempt.in_flight_until().plus(1)))
-        } else {
-            None
-        }
+/// Returns when a worker may claim this IN_DOUBT invoice, or None if only an operator, a
+/// webhook or its application can end the attempt.
+fn in_doubt_claimable_at(invoice: &Invoice, attempt: &Attempt) -> Option<ClusterTime> {
+    let sendable = attempt.state == AttemptState::Open && invoice.next_try < attempt.not_after;
+    if attempt.own().is_some() {
+        None
+    } else if sendable || attempt.state == AttemptState::Withdrawn || attempt.is_by_customer() {
+        // A payment can be cancelled at the provider at any time.
+        Some(invoice.next_try)
+    } else if attempt.can_look_up() {
+        // One millisecond later, so that a look-up under the new lease counts.
+        Some(invoice.next_try.max(attempt.in_flight_until().plus(1)))
+    } else {
+        None
     }
+}
 
-    /// Returns the index entries that this record should have at the time `now`: its status, its
-    /// place in a queue for claims or for the archive, its next deadline, and whether a worker must
-    /// cancel its provider object.
-    pub(super) fn index_entries(&self, now: ClusterTime) -> IndexEntries {
-        let status = self.status();
-        let mut entries = IndexEntries {
-            status: (!self.is_hidden()).then_some(status),
-            lasting: !self.is_lease_only() || self.has_memory(),
-            closing: self.object_to_close().is_some(),
-            ..IndexEntries::default()
-        };
-        match status {
-            // Most such invoices are never asked for, so they must not fill the memory.
-            InvoiceStatus::Pending if self.extension.early_news.is_some() && self.is_hidden() => {
-                entries.settled = self.fits_archive().then_some(self.slot.token_last());
-            }
-            InvoiceStatus::Pending => {
-                if self.chargeable_from() > now {
-                    entries.deadline = Some(self.chargeable_from());
-                } else if let Some(submission) = &self.submission
-                    && !entries.closing
-                    && !self.waits_for_order()
-                {
-                    entries.lane = self.lane();
-                    // An application waits for a requested charge, so it goes before all others.
-                    let due_at = if self.is_requested() {
-                        self.deferred_until()
-                    } else {
-                        self.not_before()
-                    };
-                    entries.due = Some((
-                        due_at,
-                        std::cmp::Reverse(submission.priority),
-                        submission.sequence,
-                    ));
-                }
-            }
-            InvoiceStatus::Processing | InvoiceStatus::Charging => {
-                entries.deadline = self.slot.own_deadline();
-            }
-            InvoiceStatus::InDoubt => {
-                entries.in_doubt = self
-                    .unresolved_attempt()
-                    .and_then(|attempt| self.in_doubt_claimable_at(attempt));
-                entries.lane = self.lane();
-                entries.deadline = self.review_at();
-            }
-            InvoiceStatus::Waiting => entries.deadline = self.waiting_until,
-            // Nothing changes at that time, but an operator waits for it, so the cluster must keep
-            // ticking.
-            InvoiceStatus::Review => {
-                entries.deadline = self
-                    .unresolved_attempt()
-                    .map(Attempt::in_flight_until)
-                    .filter(|in_flight_until| *in_flight_until > now);
-            }
-            InvoiceStatus::Paid | InvoiceStatus::Cancelled => {
-                entries.settled =
-                    (self.fits_archive() && !entries.closing).then_some(self.slot.token_last());
-            }
-            // An operator may retry it.
-            InvoiceStatus::Failed => {}
+/// Returns the index entries that this record should have at the time `now`: its status, its
+/// place in a queue for claims or for the archive, its next deadline, and whether a worker must
+/// cancel its provider object.
+pub(super) fn index_entries(invoice: &Invoice, now: ClusterTime) -> IndexEntries {
+    let status = invoice.status();
+    let mut entries = IndexEntries {
+        status: (!invoice.is_hidden()).then_some(status),
+        lasting: !invoice.is_lease_only() || invoice.has_memory(),
+        closing: invoice.object_to_close().is_some(),
+        ..IndexEntries::default()
+    };
+    match status {
+        // Most such invoices are never asked for, so they must not fill the memory.
+        InvoiceStatus::Pending if invoice.extension.early_news.is_some() && invoice.is_hidden() => {
+            entries.settled = fits_archive(invoice).then_some(invoice.slot.token_last());
         }
-        entries
+        InvoiceStatus::Pending => {
+            if invoice.chargeable_from() > now {
+                entries.deadline = Some(invoice.chargeable_from());
+            } else if let Some(submission) = &invoice.submission
+                && !entries.closing
+                && !invoice.waits_for_order()
+            {
+                entries.lane = invoice.lane();
+                // An application waits for a requested charge, so it goes before all others.
+                let due_at = if invoice.is_requested() {
+                    invoice.deferred_until()
+                } else {
+                    invoice.not_before()
+                };
+                entries.due = Some((
+                    due_at,
+                    std::cmp::Reverse(submission.priority),
+                    submission.sequence,
+                ));
+            }
+        }
+        InvoiceStatus::Processing | InvoiceStatus::Charging => {
+            entries.deadline = invoice.slot.own_deadline();
+        }
+        InvoiceStatus::InDoubt => {
+            entries.in_doubt = invoice
+                .unresolved_attempt()
+                .and_then(|attempt| in_doubt_claimable_at(invoice, attempt));
+            entries.lane = invoice.lane();
+            entries.deadline = invoice.review_at();
+        }
+        InvoiceStatus::Waiting => entries.deadline = invoice.waiting_until,
+        // Nothing changes at that time, but an operator waits for it, so the cluster must keep
+        // ticking.
+        InvoiceStatus::Review => {
+            entries.deadline = invoice
+                .unresolved_attempt()
+                .map(Attempt::in_flight_until)
+                .filter(|in_flight_until| *in_flight_until > now);
+        }
+        InvoiceStatus::Paid | InvoiceStatus::Cancelled => {
+            entries.settled =
+                (fits_archive(invoice) && !entries.closing).then_some(invoice.slot.token_last());
+        }
+        // An operator may retry it.
+        InvoiceStatus::Failed => {}
     }
+    entries
 }

@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 
 use billing_leases::{invariants, must};
 
-use super::index::Index;
+use super::index::{Index, index_entries};
 use super::listing::Listing;
 use crate::ids::{AmountMinor, ClusterTime, Priority};
 use crate::ledger::Ledger;
+use crate::ledger::money::status::needs_review;
 use crate::ledger::record::state::{IndexEntries, Invoice, Phase};
 use crate::limits::{AUDIT_CHUNK_RECORDS, AUDIT_RECORDS_MAX};
 use crate::reply::{ArchivedInvoice, AttemptState};
@@ -149,7 +150,7 @@ fn check_invoice(ledger: &Ledger, invoice: &Invoice) -> Result<(), Broken> {
         cx.release
     );
     must!(
-        invoice.indexed == invoice.index_entries(cx.scalars.now),
+        invoice.indexed == index_entries(invoice, cx.scalars.now),
         "I2",
         "the index entries of {id} are out of date: {:?}",
         invoice.indexed
@@ -197,7 +198,7 @@ fn check_balance(invoice: &Invoice) -> Result<(), Broken> {
         "the entries of {id} differ from its payments"
     );
     let attempt = invoice.unresolved_attempt();
-    let needs_no_review = !invoice.needs_review();
+    let needs_no_review = !needs_review(invoice);
     let agrees = match (invoice.phase, attempt) {
         (Phase::Review(_), _) => true,
         (Phase::Ready, Some(attempt)) => {

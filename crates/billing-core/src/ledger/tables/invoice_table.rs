@@ -73,7 +73,7 @@ impl PackedInvoice {
         }
     }
 
-    /// Returns the index entries of the invoice, which [`Invoice::may_be_packed`] limits to these.
+    /// Returns the index entries of the invoice, which [`may_be_packed`] limits to these.
     fn index_entries(&self) -> IndexEntries {
         IndexEntries {
             status: (!self.is_hidden).then_some(self.status),
@@ -121,17 +121,15 @@ impl Record {
     }
 }
 
-impl Invoice {
-    /// Whether the table may pack it. Searches for leases, for changed records and for needs of a
-    /// person skip packed invoices, so it must have none of these.
-    fn may_be_packed(&self) -> bool {
-        self.indexed.settled.is_some()
-            && !self.indexed.closing
-            && !self.stale
-            && self.slot.lease().is_none()
-            && self.slot.waiter_count() == 0
-            && self.extension.announced.is_none()
-    }
+/// Whether the table may pack it. Searches for leases, for changed records and for needs of a
+/// person skip packed invoices, so it must have none of these.
+fn may_be_packed(invoice: &Invoice) -> bool {
+    invoice.indexed.settled.is_some()
+        && !invoice.indexed.closing
+        && !invoice.stale
+        && invoice.slot.lease().is_none()
+        && invoice.slot.waiter_count() == 0
+        && invoice.extension.announced.is_none()
 }
 
 impl InvoiceTable {
@@ -233,7 +231,7 @@ impl InvoiceTable {
             Some(Record::Packed(packed)) => packed.unpacked.get(),
             None => None,
         };
-        if let Some(invoice) = invoice.filter(|invoice| invoice.may_be_packed()) {
+        if let Some(invoice) = invoice.filter(|invoice| may_be_packed(invoice)) {
             let packed = PackedInvoice::of(invoice);
             self.0.insert(Record::Packed(Arc::new(packed)));
         }

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use super::index::index_entries;
 use super::listing::{CustomerKeys, Listing};
 use crate::command::Command;
 use crate::ids::{Actor, InvoiceId};
@@ -156,7 +157,7 @@ impl Ledger {
         let (mut taken, changed) = handle.into_parts();
         self.note_if_newly_own(&taken);
         // Time alone can change the index entries.
-        let wanted = taken.index_entries(self.cx.scalars.now);
+        let wanted = index_entries(&taken, self.cx.scalars.now);
         if changed.is_some() || wanted != taken.indexed {
             let invoice = Arc::make_mut(&mut taken);
             invoice.shrink_to_fit();

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use super::index::index_entries;
 use crate::ids::ClusterTime;
 use crate::ledger::record::state::{Invoice, Notes};
 
@@ -77,6 +78,6 @@ pub(crate) fn unpack(record: &[u8]) -> Option<Invoice> {
         return None;
     }
     // The entries of a settled invoice do not depend on the time.
-    invoice.indexed = invoice.index_entries(ClusterTime(0));
+    invoice.indexed = index_entries(&invoice, ClusterTime(0));
     invoice.indexed.settled.is_some().then_some(invoice)
 }

@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::archive::{Archive, Totals};
-use super::index::LaneQueues;
+use super::index::{LaneQueues, index_entries};
 use super::invoice_table::Record;
 use super::listing::Listing;
 use super::packed::unpack;
@@ -645,7 +645,7 @@ impl SnapshotLoader {
                 .map(Arc::make_mut)
                 .ok_or_else(|| damaged(format!("it has lost {id}")))?;
             self.sessions.slot(&id, &mut invoice.slot)?;
-            let entries = invoice.index_entries(ledger.cx.scalars.now);
+            let entries = index_entries(invoice, ledger.cx.scalars.now);
             invoice.indexed = entries;
             let others = IndexEntries {
                 lasting: false,

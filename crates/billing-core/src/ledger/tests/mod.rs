@@ -15,6 +15,7 @@ use billing_leases::Proof;
 use self::damage::in_slot;
 use super::attempt::attempts::open_attempt;
 use super::lease::holders::end_lease_by_command;
+use super::money::journal::open_journal;
 use super::query::reads::InvoiceFilter;
 use super::record::audit_log::AuditLog;
 use super::record::state::{Invoice, Phase};
@@ -451,7 +452,7 @@ fn i10_detects_a_status_or_an_attempt_that_contradicts_the_balance() {
         assert_eq!(broken, Err("I10"));
     };
     detects_in("pending", |invoice| invoice.phase = Phase::Paid);
-    detects_in("pending", |invoice| invoice.open_journal().truncate(1));
+    detects_in("pending", |invoice| open_journal(invoice).truncate(1));
     detects_in("charging", |record| {
         in_slot(|slot| slot.attempts[0].state = AttemptState::Open)(record)
     });

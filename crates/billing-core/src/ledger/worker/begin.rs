@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use super::terms::{check_same_terms, wrong_terms};
+use super::terms::{
+    check_no_own_charges, check_object_account, check_order_account, check_same_terms, wrong_terms,
+};
 use crate::audit::AuditEvent;
 use crate::command::{AttachProviderObject, BeginCharge, ProviderAccount};
 use crate::ids::{AmountMinor, FencingToken};
@@ -38,7 +40,7 @@ pub(crate) fn begin_attempt(
     amount: Option<AmountMinor>,
 ) -> Result<Reply, Rejection> {
     check_holder(invoice, begin.token)?;
-    invoice.check_no_own_charges()?;
+    check_no_own_charges(invoice)?;
     let submission = invoice
         .submission
         .as_ref()
@@ -115,7 +117,7 @@ pub(crate) fn begin_attempt(
             if apart_ms >= begin.terms.valid_for.get() {
                 return Err(Rejection::ClocksDisagree { apart_ms });
             }
-            invoice.check_object_account(&begin.terms)?;
+            check_object_account(invoice, &begin.terms)?;
             if invoice.waits_for_order() && begin.terms.provider.as_str() != MANUAL {
                 return Err(wrong_terms(
                     &begin.invoice,
@@ -125,7 +127,7 @@ pub(crate) fn begin_attempt(
                 ));
             }
             if invoice.extension.order.is_some() && begin.terms.provider.as_str() != MANUAL {
-                invoice.check_order_account(&ProviderAccount::from(&*begin.terms))?;
+                check_order_account(invoice, &ProviderAccount::from(&*begin.terms))?;
                 // A gate that has not read the application's charge request would charge
                 // another payment method.
                 if !begin.terms.follows_order() {
@@ -168,7 +170,7 @@ pub(crate) fn attach_object(
     attach: &AttachProviderObject,
 ) -> Result<Reply, Rejection> {
     check_holder(invoice, attach.token)?;
-    invoice.check_no_own_charges()?;
+    check_no_own_charges(invoice)?;
     let attempt = invoice.require_unresolved_attempt()?;
     if rule!(FirstObjectStays)
         && let Some(object) = invoice.uncancelled_object()

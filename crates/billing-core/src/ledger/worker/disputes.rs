@@ -9,7 +9,7 @@ use crate::entry::EntryKind;
 use crate::ids::{AmountMinor, Detail, FencingToken};
 use crate::journal::{DisputeStage, FactKind, OpenDispute};
 use crate::ledger::money::change::change_money;
-use crate::ledger::money::journal::append_fact;
+use crate::ledger::money::journal::{append_fact, check_entry_limit, check_room};
 use crate::ledger::money::returns::{dispute_stage, payment_of, reverse};
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::money::undo::audit_correction;
@@ -75,7 +75,7 @@ pub(crate) fn lower_dispute(
     if line.void.is_some() || line.posting.amount <= Some(lower.amount) {
         return invoice.status_reply();
     }
-    invoice.check_room()?;
+    check_room(invoice)?;
     change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
         let corrected = FactKind::Corrected {
             entry: lower.dispute.clone(),
@@ -113,7 +113,7 @@ pub(crate) fn report_dispute_stage(
     if is_decided || dispute_stage(&journal, id) >= Some(report.stage) {
         return invoice.status_reply();
     }
-    invoice.check_room()?;
+    check_room(invoice)?;
     // The months before the upgrade were exported without this movement.
     let is_from_before_upgrade = journal.iter().any(|fact| {
         matches!(&fact.kind, FactKind::DisputeOpened(known) if known.id == *id)
@@ -153,7 +153,7 @@ fn open_dispute(
     if is_known {
         return Ok(());
     }
-    invoice.check_entry_limit(account)?;
+    check_entry_limit(invoice, account)?;
     let payment = account.book.line(&dispute.payment);
     let what = AuditEvent::DisputeOpened {
         id: dispute.id.clone(),

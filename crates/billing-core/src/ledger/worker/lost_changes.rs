@@ -12,6 +12,7 @@ use crate::debt::{Awaited, InvoiceNextStep, NextStepKind};
 use crate::ids::{AmountMinor, FencingToken};
 use crate::journal::FactKind;
 use crate::ledger::money::change::append_facts;
+use crate::ledger::money::journal::check_room;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -32,7 +33,7 @@ pub(crate) fn report_lost_change(
     if invoice.is_settled() || invoice.journal().iter().any(|fact| fact.kind == found) {
         return invoice.status_reply();
     }
-    invoice.check_room()?;
+    check_room(invoice)?;
     invoice.change().await_debt(&Awaited::default());
     let what = AuditEvent::LostChangeFound(change);
     cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
@@ -74,7 +75,7 @@ pub(crate) fn confirm_due(
         let bound = format!("{asked}, which is open by the ledger: record what differs first");
         return Err(invalid("amount_minor", bound));
     }
-    invoice.check_room()?;
+    check_room(invoice)?;
     let what = AuditEvent::DueConfirmed { amount };
     cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
     if invoice.phase != Phase::Paid {

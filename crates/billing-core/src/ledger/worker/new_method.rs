@@ -4,6 +4,7 @@ use crate::audit::AuditEvent;
 use crate::collection::TriedMethods;
 use crate::command::RetryWithNewMethod;
 use crate::ids::{Evidence, FencingToken, WallTime};
+use crate::ledger::money::after_attempt::needs_operator_to_restart;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
@@ -22,7 +23,7 @@ pub(crate) fn retry_with_new_method(
     invoice: &mut InvoiceHandle,
     retry: &RetryWithNewMethod,
 ) -> Result<Reply, Rejection> {
-    let tried = invoice.awaits_new_method(cx.wall_latest());
+    let tried = awaits_new_method(invoice, cx.wall_latest());
     if tried.is_none_or(|tried| tried.methods.contains(&retry.method)) {
         return invoice.status_reply();
     }
@@ -45,29 +46,31 @@ pub(crate) fn retry_with_new_method(
     invoice.status_reply()
 }
 
-impl Invoice {
-    /// Returns the methods tried so far, if a new one may restart the invoice at the time `wall`.
-    ///
-    /// None may after money has gone back, after an operator's finding about the last attempt, or in
-    /// place of a method that a call has named.
-    pub(crate) fn awaits_new_method(&self, wall: WallTime) -> Option<&TriedMethods> {
-        let tried = self.extension.tried_methods.as_deref()?;
-        let is_declined = self
+/// Returns the methods tried so far, if a new one may restart the invoice at the time `wall`.
+///
+/// None may after money has gone back, after an operator's finding about the last attempt, or in
+/// place of a method that a call has named.
+pub(crate) fn awaits_new_method(invoice: &Invoice, wall: WallTime) -> Option<&TriedMethods> {
+    let tried = invoice.extension.tried_methods.as_deref()?;
+    let is_declined = invoice
+        .extension
+        .unpaid
+        .is_some_and(|last| last.cause.concerns_method());
+    let is_idle = matches!(invoice.phase, Phase::Ready | Phase::Failed)
+        && !invoice.is_leased()
+        && invoice.unresolved_attempt().is_none();
+    let follows_default = |order: &Order| {
+        order.is_default && !order.caller_retries && order.stage == OrderStage::Answered
+    };
+    let awaits = is_declined
+        && is_idle
+        && tried.declined_at.ms_until(wall) < NEW_METHOD_AWAITED_MS
+        && tried.methods.len() < TRIED_METHODS_MAX
+        && invoice
             .extension
-            .unpaid
-            .is_some_and(|last| last.cause.concerns_method());
-        let is_idle = matches!(self.phase, Phase::Ready | Phase::Failed)
-            && !self.is_leased()
-            && self.unresolved_attempt().is_none();
-        let follows_default = |order: &Order| {
-            order.is_default && !order.caller_retries && order.stage == OrderStage::Answered
-        };
-        let awaits = is_declined
-            && is_idle
-            && tried.declined_at.ms_until(wall) < NEW_METHOD_AWAITED_MS
-            && tried.methods.len() < TRIED_METHODS_MAX
-            && self.extension.order.as_deref().is_none_or(follows_default)
-            && !self.needs_operator_to_restart();
-        awaits.then_some(tried)
-    }
+            .order
+            .as_deref()
+            .is_none_or(follows_default)
+        && !needs_operator_to_restart(invoice);
+    awaits.then_some(tried)
 }

@@ -8,8 +8,9 @@ use crate::entry::EntryKind;
 use crate::ids::FencingToken;
 use crate::journal::{Doubt, FactKind, Origin};
 use crate::ledger::money::change::change_money;
-use crate::ledger::money::journal::{append_fact, posting_of};
-use crate::ledger::money::payers::{count_payment, paid_by};
+use crate::ledger::money::entries::doubt_after_lowering;
+use crate::ledger::money::journal::{append_fact, check_entry_limit, posting_of};
+use crate::ledger::money::payers::{count_payment, has_payer, paid_by};
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -25,13 +26,13 @@ pub(crate) fn record_void_payment(
 ) -> Result<Reply, Rejection> {
     let record = &report.money.record;
     let account = invoice.account();
-    invoice.check_entry_limit(&account)?;
+    check_entry_limit(invoice, &account)?;
     let mut payment = posting_of(cx, record);
     // The doubt becomes a question once the payment counts.
-    let doubt = if invoice.has_other_currency_than(record) {
+    let doubt = if has_other_currency_than(invoice, record) {
         Some(Doubt::OtherSum)
     } else {
-        invoice.doubt_after_lowering(&account, &payment)
+        doubt_after_lowering(invoice, &account, &payment)
     };
     let number = invoice.next_number()?;
     payment.number = Some(number);
@@ -60,7 +61,7 @@ pub(crate) fn note_customer(
     let Some(line) = account.book.line(id).filter(is_outside) else {
         return invoice.status_reply();
     };
-    let is_payer = invoice.has_payer(&report.paid_by);
+    let is_payer = has_payer(invoice, &report.paid_by);
     let fact = paid_by(id, &report.paid_by, is_payer);
     if line.is_payer_asked && is_payer {
         change_money(cx, invoice, MoneyChangeCause::Payment, |cx, invoice| {
@@ -92,8 +93,6 @@ fn append_other_customer(
     cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
 }
 
-impl Invoice {
-    fn has_other_currency_than(&self, record: &RecordEntry) -> bool {
-        record.currency.is_some() && record.currency != self.currency()
-    }
+fn has_other_currency_than(invoice: &Invoice, record: &RecordEntry) -> bool {
+    record.currency.is_some() && record.currency != invoice.currency()
 }

@@ -9,6 +9,7 @@ use crate::audit::AuditEvent;
 use crate::command::ReportRepeat;
 use crate::debt::{InvoiceNextStep, NextStepKind};
 use crate::ids::FencingToken;
+use crate::ledger::collection::matters::repeats_to_check;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
@@ -59,7 +60,7 @@ pub(crate) fn accept_repeats(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
 ) -> Result<Reply, Rejection> {
-    if invoice.unchecked_repeats().is_some()
+    if repeats_to_check(invoice).is_some()
         && let Some(repeats) = &mut invoice.change().extension.repeats
     {
         repeats.unchecked = None;
@@ -69,14 +70,12 @@ pub(crate) fn accept_repeats(
     invoice.status_reply()
 }
 
-impl Invoice {
-    /// Returns the step that checks the repeats, or None if an operator has checked all of them.
-    pub(crate) fn step_about_repeats(&self) -> Option<InvoiceNextStep> {
-        Some(InvoiceNextStep {
-            kind: NextStepKind::CheckRepeats,
-            entry: Some(self.unchecked_repeats()?.payment.clone()),
-            amount: 0,
-            other_invoice: None,
-        })
-    }
+/// Returns the step that checks the repeats, or None if an operator has checked all of them.
+pub(crate) fn step_about_repeats(invoice: &Invoice) -> Option<InvoiceNextStep> {
+    Some(InvoiceNextStep {
+        kind: NextStepKind::CheckRepeats,
+        entry: Some(repeats_to_check(invoice)?.payment.clone()),
+        amount: 0,
+        other_invoice: None,
+    })
 }

@@ -4,8 +4,9 @@
 
 use billing_leases::{Decline, Proof};
 
-use super::orders::declines::{count_decline, next_wait, store_decline};
-use super::orders::requests::take_debt_back;
+use super::orders::declines::{count_decline, next_wait, scheduled_wait, store_decline};
+use super::orders::requests::{is_for_unknown_customer, take_debt_back};
+use super::terms::check_no_own_charges;
 use crate::audit::AuditEvent;
 use crate::command::{AttemptOutcome, Finality, NotCharged, Retry, SettleCharge};
 use crate::digest::{Tag, digest};
@@ -76,7 +77,7 @@ fn settle_as_holder(
     invoice: &mut InvoiceHandle,
     settle: &SettleCharge,
 ) -> Result<Reply, Rejection> {
-    invoice.check_no_own_charges()?;
+    check_no_own_charges(invoice)?;
     let id = &settle.invoice;
     let now = cx.scalars.now;
     let outcome = digest(Tag::Outcome, &settle.outcome, &mut Vec::new());
@@ -108,7 +109,7 @@ fn settle_as_holder(
     }
     let attempt = invoice.attempt_with_key(&settle.key)?;
     let number = attempt.number;
-    let is_refuted = invoice.is_for_unknown_customer(&settle.outcome);
+    let is_refuted = is_for_unknown_customer(invoice, &settle.outcome);
     match &settle.outcome {
         AttemptOutcome::NotCharged(ended) => not_charged(cx, invoice, settle, ended),
         AttemptOutcome::Declined {
@@ -238,7 +239,7 @@ fn decline_withdrawn(
     settle: &SettleCharge,
     ended: &NotCharged,
 ) -> Result<Reply, Rejection> {
-    invoice.check_no_own_charges()?;
+    check_no_own_charges(invoice)?;
     if invoice
         .attempt_with_key(&settle.key)?
         .extension
@@ -269,7 +270,7 @@ fn not_charged(
         Retry::After(waits) if cx.has(Addition::DeclineWindows) => {
             (next_wait(invoice, waits), true)
         }
-        Retry::After(waits) => (invoice.scheduled_wait(waits), true),
+        Retry::After(waits) => (scheduled_wait(invoice, waits), true),
         Retry::Uncounted(wait) => (Some(*wait), false),
     };
     let is_withdrawn = invoice.has_withdrawn_attempt();

@@ -7,25 +7,26 @@ use crate::ledger::record::context::Context;
 use crate::ledger::record::state::Invoice;
 use crate::rejection::{Rejection, invalid};
 
-impl Invoice {
-    /// Refuses another provider account or mode than that of the invoice's charge request. A
-    /// request to a test worker must never be charged with a live key.
-    pub(super) fn check_order_account(&self, presented: &ProviderAccount) -> Result<(), Rejection> {
-        let order = self.extension.order.as_deref();
-        order.map_or(Ok(()), |order| {
-            check_same_account(&order.account, &self.id, presented)
-        })
-    }
+/// Refuses another provider account or mode than that of the invoice's charge request. A
+/// request to a test worker must never be charged with a live key.
+pub(super) fn check_order_account(
+    invoice: &Invoice,
+    presented: &ProviderAccount,
+) -> Result<(), Rejection> {
+    let order = invoice.extension.order.as_deref();
+    order.map_or(Ok(()), |order| {
+        check_same_account(&order.account, &invoice.id, presented)
+    })
+}
 
-    /// Refuses the calls of workers and gates on an invoice that its application charges itself.
-    pub(super) fn check_no_own_charges(&self) -> Result<(), Rejection> {
-        if self.has_own_charges() {
-            let bound = "one that its application does not charge itself: only Begin and Finish \
-                         of OwnChargeService charge this invoice";
-            return Err(invalid("invoice_id", bound));
-        }
-        Ok(())
+/// Refuses the calls of workers and gates on an invoice that its application charges itself.
+pub(super) fn check_no_own_charges(invoice: &Invoice) -> Result<(), Rejection> {
+    if invoice.has_own_charges() {
+        let bound = "one that its application does not charge itself: only Begin and Finish \
+                     of OwnChargeService charge this invoice";
+        return Err(invalid("invoice_id", bound));
     }
+    Ok(())
 }
 
 pub(super) fn wrong_terms(
@@ -42,20 +43,18 @@ pub(super) fn wrong_terms(
     }
 }
 
-impl Invoice {
-    /// Refuses terms with another provider account than that of the invoice's uncancelled object.
-    /// Only the account that has the object can confirm or cancel it.
-    pub(super) fn check_object_account(&self, presented: &Terms) -> Result<(), Rejection> {
-        let Some(object) = self.uncancelled_object() else {
-            return Ok(());
-        };
-        let recorded = ProviderAccount {
-            provider: object.provider.clone(),
-            account: object.account.clone(),
-            live: object.live,
-        };
-        check_same_account(&recorded, &self.id, &presented.into())
-    }
+/// Refuses terms with another provider account than that of the invoice's uncancelled object.
+/// Only the account that has the object can confirm or cancel it.
+pub(super) fn check_object_account(invoice: &Invoice, presented: &Terms) -> Result<(), Rejection> {
+    let Some(object) = invoice.uncancelled_object() else {
+        return Ok(());
+    };
+    let recorded = ProviderAccount {
+        provider: object.provider.clone(),
+        account: object.account.clone(),
+        live: object.live,
+    };
+    check_same_account(&recorded, &invoice.id, &presented.into())
 }
 
 /// Refuses `presented` if its provider, account or mode differs from `recorded`.

@@ -6,7 +6,8 @@ use billing_account::{Account, Line, Returned};
 
 use crate::journal::{FactKind, Origin};
 use crate::ledger::attempt::invoices::store_submission;
-use crate::ledger::money::journal::{append_from, new_fact};
+use crate::ledger::attempt::payments::pin_amounts;
+use crate::ledger::money::journal::{append_from, new_fact, open_journal};
 use crate::ledger::money::waivers::waiver;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -40,7 +41,7 @@ pub(crate) fn count_waiting_total(cx: &mut Context, invoice: &mut InvoiceHandle)
     let Some((submit, recorded)) = invoice.next_total().zip(invoice.submission.clone()) else {
         return false;
     };
-    invoice.change().pin_amounts(recorded.amount);
+    pin_amounts(invoice.change(), recorded.amount);
     let amount = submit.amount;
     append_from(cx, Origin::Ledger, invoice, FactKind::Debt { amount });
     store_submission(cx, invoice, &submit);
@@ -70,11 +71,9 @@ pub(crate) fn add_waiver(cx: &Context, invoice: &mut InvoiceHandle, amount: i64)
     } else if amount == 0 {
         return;
     }
-    invoice.change().open_journal().push(fact);
+    open_journal(invoice.change()).push(fact);
 }
 
-impl Invoice {
-    pub(crate) fn open_sum(&self) -> i64 {
-        self.account().sums.own.map_or(0, |own| own.open)
-    }
+pub(crate) fn open_sum(invoice: &Invoice) -> i64 {
+    invoice.account().sums.own.map_or(0, |own| own.open)
 }

@@ -13,27 +13,26 @@ use crate::legacy_entry::{Decision, Entry};
 use crate::limits::AMOUNT_MINOR_MAX;
 use crate::reply::ReviewReason;
 
-impl Invoice {
-    /// Records that the merchant waives the unpaid rest. For a record without entries, the caller
-    /// sets the phase or withdraws the attempt instead.
-    pub(crate) fn give_up_rest_v4(&mut self, by_row: bool) {
-        if self.has_entries_v4() {
-            let sums = self.sums_v4();
-            let kept = if self.awaits_debt() {
-                self.charges
-                    .iter()
-                    .map(|charge| charge.amount.map_or(AMOUNT_MINOR_MAX, AmountMinor::get))
-                    .sum()
-            } else {
-                sums.kept.min(sums.balance.owed)
-            };
-            if !self.is_cancelled_v4() {
-                self.extension.kept_payments = None;
-            }
-            self.extension.decision = Some(Decision::Cancelled { kept, by_row });
-            // Nothing is charged, whether the row counts a dispute or not.
-            self.count_disputes_in_question_v4();
+/// Records that the merchant waives the unpaid rest. For a record without entries, the caller
+/// sets the phase or withdraws the attempt instead.
+pub(crate) fn give_up_rest_v4(invoice: &mut Invoice, by_row: bool) {
+    if invoice.has_entries_v4() {
+        let sums = invoice.sums_v4();
+        let kept = if invoice.awaits_debt() {
+            invoice
+                .charges
+                .iter()
+                .map(|charge| charge.amount.map_or(AMOUNT_MINOR_MAX, AmountMinor::get))
+                .sum()
+        } else {
+            sums.kept.min(sums.balance.owed)
+        };
+        if !invoice.is_cancelled_v4() {
+            invoice.extension.kept_payments = None;
         }
+        invoice.extension.decision = Some(Decision::Cancelled { kept, by_row });
+        // Nothing is charged, whether the row counts a dispute or not.
+        count_disputes_in_question_v4(invoice);
     }
 }
 
@@ -48,72 +47,73 @@ pub(crate) enum MoneyChangeCauseV4 {
     Other,
 }
 
-impl Invoice {
-    /// Ends each question about a dispute with the answer that the row's amount includes it.
-    pub(crate) fn count_disputes_in_question_v4(&mut self) {
-        let entries = self.extension.entries.iter_mut().flatten();
-        for entry in entries.filter(|entry| !entry.kind.is_money_in()) {
-            entry.loss_counted |= entry.question.take().is_some();
-        }
+/// Ends each question about a dispute with the answer that the row's amount includes it.
+pub(crate) fn count_disputes_in_question_v4(invoice: &mut Invoice) {
+    let entries = invoice.extension.entries.iter_mut().flatten();
+    for entry in entries.filter(|entry| !entry.kind.is_money_in()) {
+        entry.loss_counted |= entry.question.take().is_some();
     }
+}
 
-    /// The whole amount is owed again, after a cancellation or a closed row.
-    pub(crate) fn owe_again_v4(&mut self) {
-        // A worker must see that an operator has overruled its suspicion of a repeat.
-        self.extension
-            .stop_reason
-            .take_if(|reason| *reason != StopReason::RowRepeated);
-        if matches!(self.extension.decision, Some(Decision::Cancelled { .. })) {
-            self.extension.decision = None;
-        }
-        if let Some(row) = &mut self.extension.row {
-            row.closed_by = None;
-            row.closing = None;
-        }
+/// The whole amount is owed again, after a cancellation or a closed row.
+pub(crate) fn owe_again_v4(invoice: &mut Invoice) {
+    // A worker must see that an operator has overruled its suspicion of a repeat.
+    invoice
+        .extension
+        .stop_reason
+        .take_if(|reason| *reason != StopReason::RowRepeated);
+    if matches!(invoice.extension.decision, Some(Decision::Cancelled { .. })) {
+        invoice.extension.decision = None;
     }
-
-    /// Makes the change unless something would be due or to review afterwards.
-    fn if_it_stays_settled_v4(&mut self, change: impl FnOnce(&mut Invoice)) {
-        let before = self.extension.clone();
-        change(self);
-        let balance = self.balance_v4();
-        if balance.due > 0 || self.review_reason_v4(&balance).is_some() {
-            self.extension = before;
-        }
+    if let Some(row) = &mut invoice.extension.row {
+        row.closed_by = None;
+        row.closing = None;
     }
+}
 
-    /// We charged 9 of 34, and the shop has booked a transfer of 25 that only its table knows. The
-    /// row is paid and counts our 9, so the invoice is PAID. Release 3 cancelled it.
-    fn is_paid_by_row_v4(&self) -> bool {
-        let is_ours = |entry: &Entry| entry.own && !entry.struck && self.is_counted_v4(&entry.id);
-        !self.is_of_release_3()
-            && self.closed_by_v4().is_some()
-            && self.closing_v4().is_some_and(|closing| !closing.is_void)
-            && self.entries_v4().iter().any(is_ours)
+/// Makes the change unless something would be due or to review afterwards.
+fn if_it_stays_settled_v4(invoice: &mut Invoice, change: impl FnOnce(&mut Invoice)) {
+    let before = invoice.extension.clone();
+    change(invoice);
+    let balance = invoice.balance_v4();
+    if balance.due > 0 || invoice.review_reason_v4(&balance).is_some() {
+        invoice.extension = before;
     }
+}
 
-    /// Whether it was FAILED when its row was closed, and no operator has requeued it since.
-    fn had_failed_v4(&self) -> bool {
-        self.closing_v4().is_some_and(|closing| closing.had_failed)
-    }
+/// We charged 9 of 34, and the shop has booked a transfer of 25 that only its table knows. The
+/// row is paid and counts our 9, so the invoice is PAID. Release 3 cancelled it.
+fn is_paid_by_row_v4(invoice: &Invoice) -> bool {
+    let is_ours = |entry: &Entry| entry.own && !entry.struck && invoice.is_counted_v4(&entry.id);
+    !invoice.is_of_release_3()
+        && invoice.closed_by_v4().is_some()
+        && invoice.closing_v4().is_some_and(|closing| !closing.is_void)
+        && invoice.entries_v4().iter().any(is_ours)
+}
 
-    /// Whether the last attempt or a dispute has left the next charge to an operator. So has a
-    /// payment of ours, because it was for all that was due.
-    pub(crate) fn needs_operator_v4(&self) -> bool {
-        let decline = self
-            .slot
-            .attempts()
+/// Whether it was FAILED when its row was closed, and no operator has requeued it since.
+fn had_failed_v4(invoice: &Invoice) -> bool {
+    invoice
+        .closing_v4()
+        .is_some_and(|closing| closing.had_failed)
+}
+
+/// Whether the last attempt or a dispute has left the next charge to an operator. So has a
+/// payment of ours, because it was for all that was due.
+pub(crate) fn needs_operator_v4(invoice: &Invoice) -> bool {
+    let decline = invoice
+        .slot
+        .attempts()
+        .iter()
+        .rev()
+        .find_map(|attempt| attempt.decline.as_ref());
+    let is_dispute = |entry: &Entry| matches!(entry.kind, EntryKind::Dispute { .. });
+    decline.is_some_and(|decline| !decline.retryable && invoice.retries > 0)
+        || had_failed_v4(invoice)
+        || invoice
+            .entries_v4()
             .iter()
-            .rev()
-            .find_map(|attempt| attempt.decline.as_ref());
-        let is_dispute = |entry: &Entry| matches!(entry.kind, EntryKind::Dispute { .. });
-        decline.is_some_and(|decline| !decline.retryable && self.retries > 0)
-            || self.had_failed_v4()
-            || self
-                .entries_v4()
-                .iter()
-                .any(|entry| entry.own || entry.struck || is_dispute(entry))
-    }
+            .any(|entry| entry.own || entry.struck || is_dispute(entry))
 }
 
 /// Sets the status of an invoice with entries. An unresolved attempt may still charge, so the
@@ -152,7 +152,7 @@ pub(crate) fn decide_by_balance_v4(
         Some(Decision::Accepted { owed }) => sums.kept >= owed.min(sums.whole),
         Some(Decision::Cancelled { .. }) | None => {
             let gap = invoice.extension.gap.map_or(0, AmountMinor::get);
-            balance.owed > 0 && (balance.owed + gap >= sums.whole || invoice.is_paid_by_row_v4())
+            balance.owed > 0 && (balance.owed + gap >= sums.whole || is_paid_by_row_v4(invoice))
         }
     };
     let is_closed = balance.due == 0 && invoice.submission.is_some();
@@ -163,9 +163,7 @@ pub(crate) fn decide_by_balance_v4(
         ),
         _ if invoice.awaits_debt() => (Phase::Ready, AuditEvent::Requeued { reason: None }),
         _ if is_closed && is_covered && !invoice.charges.is_empty() => {
-            invoice
-                .change()
-                .if_it_stays_settled_v4(Invoice::owe_again_v4);
+            if_it_stays_settled_v4(invoice.change(), owe_again_v4);
             (Phase::Paid, AuditEvent::Paid)
         }
         _ if is_closed => {
@@ -174,17 +172,15 @@ pub(crate) fn decide_by_balance_v4(
                 Some(Decision::Accepted { .. }) | None => invoice.is_given_up_v4(),
             };
             let reason = Evidence::new(ROW_CLOSED).ok().filter(|_| by_row);
-            invoice
-                .change()
-                .if_it_stays_settled_v4(|invoice| invoice.give_up_rest_v4(by_row));
+            if_it_stays_settled_v4(invoice.change(), |invoice| give_up_rest_v4(invoice, by_row));
             (Phase::Cancelled, AuditEvent::InvoiceCancelled { reason })
         }
         // No worker charges a row that says it is paid, or an invoice that had failed.
-        Phase::Ready if invoice.has_closed_row_v4() || invoice.had_failed_v4() => {
+        Phase::Ready if invoice.has_closed_row_v4() || had_failed_v4(invoice) => {
             (Phase::Failed, AuditEvent::Failed)
         }
         Phase::Ready | Phase::Failed => return,
-        Phase::Review(_) if cause == MoneyChangeCauseV4::Answer && !invoice.needs_operator_v4() => {
+        Phase::Review(_) if cause == MoneyChangeCauseV4::Answer && !needs_operator_v4(invoice) => {
             (Phase::Ready, AuditEvent::Requeued { reason: None })
         }
         // Money that was there is gone. Only an operator starts another charge.

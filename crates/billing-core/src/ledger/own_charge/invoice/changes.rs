@@ -2,6 +2,7 @@
 //! money to the rules that every invoice has. See docs/internals/own-invoices.md.
 
 use super::versions::follow_version;
+use super::waivers::was_reopened;
 use crate::command::{CancelDebt, CancelInvoice, OwnChange, OwnEntry, RecordEntry, RetryInvoice};
 use crate::debt::{Awaited, Owner};
 use crate::digest::{Tag, digest};
@@ -12,9 +13,10 @@ use crate::ledger::collection::causes::{Note, store_note};
 use crate::ledger::money::awaited::record_early;
 use crate::ledger::money::cancellation::cancel_debt;
 use crate::ledger::money::requeue::retry_invoice;
+use crate::ledger::money::unrecorded::check_news_recorded;
 use crate::ledger::own_charge::attempt_end::await_next_call;
 use crate::ledger::own_charge::next_call::with_next_call;
-use crate::ledger::own_charge::state::own_state;
+use crate::ledger::own_charge::state::{check_is_own, give_to_application, own_state};
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
@@ -31,7 +33,7 @@ pub(crate) fn apply_change(
     invoice: &mut InvoiceHandle,
     change: &OwnChange,
 ) -> Result<(), Rejection> {
-    invoice.check_is_own()?;
+    check_is_own(invoice)?;
     match change {
         OwnChange::Cancel { reason } => cancel_own(cx, invoice, reason.clone()),
         OwnChange::Retry { id } => retry_own(cx, invoice, id),
@@ -43,7 +45,7 @@ pub(crate) fn apply_change(
 /// Makes a changed invoice an own one, and lets a waiting version count.
 pub(crate) fn follow_change(cx: &mut Context, invoice: &mut InvoiceHandle) {
     if !invoice.has_own_charges() {
-        invoice.give_to_application();
+        give_to_application(invoice);
         await_next_call(cx, invoice);
     }
     follow_version(cx, invoice);
@@ -66,7 +68,7 @@ fn cancel_own(
     {
         invoice.change().set_phase(Phase::Ready);
     }
-    cx.act.may_be_repeat = invoice.was_reopened();
+    cx.act.may_be_repeat = was_reopened(invoice);
     let mut debt = CancelDebt::from(&CancelInvoice {
         invoice: invoice.id.clone(),
         reason,
@@ -96,7 +98,7 @@ fn retry_own(
     }
     // The ledger may lack payments or a won dispute, or an operator may be correcting a mistake.
     let is_for_operator = invoice.asks_about_look_up()
-        || invoice.check_news_recorded().is_err()
+        || check_news_recorded(invoice).is_err()
         || invoice.extension.grace_until > Some(cx.scalars.now);
     if invoice.is_open() && !invoice.may_be_charged() && !is_for_operator {
         let retry = RetryInvoice {

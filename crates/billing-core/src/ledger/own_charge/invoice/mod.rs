@@ -6,7 +6,7 @@
 //! - `view.rs` and `events.rs` build what clients see.
 
 pub(crate) mod changes;
-mod events;
+pub(crate) mod events;
 pub(crate) mod versions;
 pub(crate) mod view;
 pub(crate) mod waivers;

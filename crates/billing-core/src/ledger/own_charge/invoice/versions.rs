@@ -4,6 +4,7 @@ use crate::command::StateDebt;
 use crate::debt::Owner;
 use crate::ids::Priority;
 use crate::journal::Origin;
+use crate::ledger::collection::matters::asks_only_about_version;
 use crate::ledger::money::change::convert_for_version;
 use crate::ledger::money::debts::{apply_statement, store_correction};
 use crate::ledger::record::context::Context;
@@ -85,40 +86,36 @@ fn restate(cx: &mut Context, invoice: &mut InvoiceHandle, next: &OwnDebt) -> boo
     is_restated
 }
 
-impl Invoice {
-    /// Adds the recorded total to a state.
-    pub(crate) fn with_total(&self, state: OwnChargeState) -> OwnChargeState {
-        match &self.submission {
-            Some(debt) => OwnChargeState::WithTotal {
-                state: Box::new(state),
-                total: debt.amount,
-            },
-            None => state,
-        }
-    }
-
-    /// Builds the reply with this state. With a version, the recorded total can differ from the
-    /// caller's, so the reply has it.
-    pub(crate) fn reply_with(&self, state: OwnChargeState) -> Reply {
-        let state = match self.extension.version {
-            Some(_) => self.with_total(state),
-            None => state,
-        };
-        Reply::OwnChargeState(Box::new(state))
+/// Adds the recorded total to a state.
+pub(crate) fn with_total(invoice: &Invoice, state: OwnChargeState) -> OwnChargeState {
+    match &invoice.submission {
+        Some(debt) => OwnChargeState::WithTotal {
+            state: Box::new(state),
+            total: debt.amount,
+        },
+        None => state,
     }
 }
 
-impl InvoiceHandle {
-    /// Notes an operator's word that the recorded money stays, although the highest version has
-    /// another debt.
-    pub(crate) fn accept_version(&mut self) {
-        let is_asked = match self.phase {
-            Phase::Paid => self.next_debt().is_some(),
-            Phase::Review(_) => self.asks_only_about_version(),
-            Phase::Ready | Phase::Failed | Phase::Cancelled => false,
-        };
-        if is_asked && let Some(version) = &mut self.change().extension.version {
-            version.is_accepted = true;
-        }
+/// Builds the reply with this state. With a version, the recorded total can differ from the
+/// caller's, so the reply has it.
+pub(crate) fn reply_with(invoice: &Invoice, state: OwnChargeState) -> Reply {
+    let state = match invoice.extension.version {
+        Some(_) => with_total(invoice, state),
+        None => state,
+    };
+    Reply::OwnChargeState(Box::new(state))
+}
+
+/// Notes an operator's word that the recorded money stays, although the highest version has
+/// another debt.
+pub(crate) fn accept_version(invoice: &mut InvoiceHandle) {
+    let is_asked = match invoice.phase {
+        Phase::Paid => invoice.next_debt().is_some(),
+        Phase::Review(_) => asks_only_about_version(invoice),
+        Phase::Ready | Phase::Failed | Phase::Cancelled => false,
+    };
+    if is_asked && let Some(version) = &mut invoice.change().extension.version {
+        version.is_accepted = true;
     }
 }

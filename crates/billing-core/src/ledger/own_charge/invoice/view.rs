@@ -8,6 +8,11 @@ use crate::entry::EntryKind;
 use crate::ids::Reference;
 use crate::journal::Doubt;
 use crate::ledger::attempt::attempts::own_key;
+use crate::ledger::collection::case::standing_refusals;
+use crate::ledger::collection::matters::asks_about_version;
+use crate::ledger::money::doubts::{dates_of_return, has_assumed_date};
+use crate::ledger::money::unrecorded::open_unrecorded_news;
+use crate::ledger::own_charge::payment::tracked::{entry_of, holds_entry, unnamed_payment_of};
 use crate::ledger::own_charge::permission::look_up::in_flight_until_wall;
 use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::state::Invoice;
@@ -19,7 +24,7 @@ use crate::own_charge::{
 /// Returns what clients see of the invoice's own charges, or None if it has none.
 pub(crate) fn own_charge_view(cx: &Context, invoice: &Invoice) -> Option<OwnChargeView> {
     // A debt that was stated without a Begin has none yet, but people must see the refusals.
-    let is_refused = invoice.waits_for_order() && invoice.refused_begins().is_some();
+    let is_refused = invoice.waits_for_order() && standing_refusals(invoice).is_some();
     if !invoice.has_own_charges() && !is_refused {
         return None;
     }
@@ -49,22 +54,22 @@ pub(crate) fn own_charge_view(cx: &Context, invoice: &Invoice) -> Option<OwnChar
         .collect();
     view.pending = pending_views(cx, invoice);
     view.lost = lost_views(cx, invoice);
-    view.doubted = invoice.doubted_views();
+    view.doubted = doubted_views(invoice);
     view.next_debt = invoice.next_debt().cloned();
     if invoice.has_one_sum() {
         view.sum = invoice.account().sums.own;
-        let is_asked = invoice.asks_about_version() || invoice.is_open();
+        let is_asked = asks_about_version(invoice) || invoice.is_open();
         view.next_debt.take_if(|_| !is_asked);
     }
-    view.refused_begins = invoice.refused_begins().cloned();
-    view.questions = invoice.question_views();
+    view.refused_begins = standing_refusals(invoice).cloned();
+    view.questions = question_views(invoice);
     let joined = invoice.joined_payments().into_iter();
     view.joined = joined
         .map(|(second, kept)| (second.clone(), kept.clone()))
         .collect();
-    view.unrecorded = invoice.unrecorded_news();
+    view.unrecorded = open_unrecorded_news(invoice);
     if cx.has(Addition::LaterNews) {
-        invoice.show_dates(&mut view);
+        show_dates(invoice, &mut view);
     }
     Some(view)
 }
@@ -77,7 +82,7 @@ fn attempt_view(cx: &Context, invoice: &Invoice, attempt: &Attempt) -> OwnAttemp
         .map(|(payment, _)| &payment.id);
     let paid = invoice
         .payment_of_attempt(attempt.number)
-        .filter(|_| invoice.unnamed_payment_of(number).is_none())
+        .filter(|_| unnamed_payment_of(invoice, number).is_none())
         .map(|entry| invoice.provider_id_of(entry));
     let payments: Vec<Reference> = paid.into_iter().chain(pending).cloned().collect();
     OwnAttemptView::new(
@@ -106,9 +111,9 @@ fn lost_views(cx: &Context, invoice: &Invoice) -> Vec<LostPaymentView> {
     let payments = invoice.tracked_payments().iter();
     payments
         .filter(|payment| payment.pending.is_none())
-        .filter(|payment| !invoice.holds(&invoice.entry_of(&payment.id)))
+        .filter(|payment| !holds_entry(invoice, &entry_of(invoice, &payment.id)))
         .filter(|payment| {
-            payment.failure.is_some() || invoice.is_returned(&invoice.entry_of(&payment.id))
+            payment.failure.is_some() || invoice.is_returned(&entry_of(invoice, &payment.id))
         })
         .map(|payment| {
             LostPaymentView::new(
@@ -119,52 +124,51 @@ fn lost_views(cx: &Context, invoice: &Invoice) -> Vec<LostPaymentView> {
         .collect()
 }
 
-impl Invoice {
-    /// Adds the dates by which a reader can tell whether dated news would change anything.
-    fn show_dates(&self, view: &mut OwnChargeView) {
-        let account = self.account();
-        for line in &account.book.lines {
-            if line.kind().payment().is_some() {
-                view.return_dates.push(self.return_dates(line.id()));
-            } else if *line.kind() == EntryKind::Payment && self.has_assumed_date(&account, line) {
-                let tracked = self.tracked(self.provider_id_of(line.id()));
-                let status_at = tracked.and_then(|payment| payment.dated);
-                view.assumed_dates.push((line.id().clone(), status_at));
-            }
+/// Adds the dates by which a reader can tell whether dated news would change anything.
+fn show_dates(invoice: &Invoice, view: &mut OwnChargeView) {
+    let account = invoice.account();
+    for line in &account.book.lines {
+        if line.kind().payment().is_some() {
+            view.return_dates.push(dates_of_return(invoice, line.id()));
+        } else if *line.kind() == EntryKind::Payment && has_assumed_date(invoice, &account, line) {
+            let tracked = invoice.tracked(invoice.provider_id_of(line.id()));
+            let status_at = tracked.and_then(|payment| payment.dated);
+            view.assumed_dates.push((line.id().clone(), status_at));
         }
-        let reported = self.extension.return_dates.iter().flatten();
-        let unrecorded = reported.filter(|dates| account.book.line(&dates.id).is_none());
-        view.return_dates.extend(unrecorded.cloned());
     }
+    let reported = invoice.extension.return_dates.iter().flatten();
+    let unrecorded = reported.filter(|dates| account.book.line(&dates.id).is_none());
+    view.return_dates.extend(unrecorded.cloned());
+}
 
-    /// Returns each entry that is in question for a doubt.
-    fn question_views(&self) -> Vec<(Reference, Doubt)> {
-        if self.is_settled() {
-            return Vec::new();
-        }
-        let account = self.account();
-        let with_doubt = |(entry, _): &(Reference, _)| {
-            let (doubt, _) = account.book.line(entry)?.doubt?;
-            Some((entry.clone(), doubt))
-        };
-        let mut views: Vec<_> = account.questions.iter().filter_map(with_doubt).collect();
-        // A refund may also be asked about for its purpose.
-        let mut seen = BTreeSet::new();
-        views.retain(|(entry, _)| seen.insert(entry.clone()));
-        views
+/// Returns each entry that is in question for a doubt.
+fn question_views(invoice: &Invoice) -> Vec<(Reference, Doubt)> {
+    if invoice.is_settled() {
+        return Vec::new();
     }
+    let account = invoice.account();
+    let with_doubt = |(entry, _): &(Reference, _)| {
+        let (doubt, _) = account.book.line(entry)?.doubt?;
+        Some((entry.clone(), doubt))
+    };
+    let mut views: Vec<_> = account.questions.iter().filter_map(with_doubt).collect();
+    // A refund may also be asked about for its purpose.
+    let mut seen = BTreeSet::new();
+    views.retain(|(entry, _)| seen.insert(entry.clone()));
+    views
+}
 
-    fn doubted_views(&self) -> Vec<DoubtedPaymentView> {
-        self.tracked_payments()
-            .iter()
-            .filter(|payment| payment.repeats > 0 || payment.other_invoice.is_some())
-            .map(|payment| {
-                DoubtedPaymentView::new(
-                    self.entry_of(&payment.id),
-                    payment.id.clone(),
-                    payment.other_invoice.clone(),
-                )
-            })
-            .collect()
-    }
+fn doubted_views(invoice: &Invoice) -> Vec<DoubtedPaymentView> {
+    invoice
+        .tracked_payments()
+        .iter()
+        .filter(|payment| payment.repeats > 0 || payment.other_invoice.is_some())
+        .map(|payment| {
+            DoubtedPaymentView::new(
+                entry_of(invoice, &payment.id),
+                payment.id.clone(),
+                payment.other_invoice.clone(),
+            )
+        })
+        .collect()
 }

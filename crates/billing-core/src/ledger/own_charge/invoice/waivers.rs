@@ -8,9 +8,9 @@ use crate::entry::EntryKind;
 use crate::ids::{AmountMinor, Evidence, Reference};
 use crate::journal::{Fact, FactKind, Origin};
 use crate::ledger::money::change::change_money;
-use crate::ledger::money::journal::{append_fact, new_fact};
+use crate::ledger::money::journal::{append_fact, check_room, new_fact};
 use crate::ledger::money::requeue::requeue_invoice;
-use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::money::status::{MoneyChangeCause, needs_review};
 use crate::ledger::money::waivers::waiver;
 use crate::ledger::own_charge::attempt_end::await_next_call;
 use crate::ledger::record::context::Context;
@@ -70,7 +70,7 @@ pub(crate) fn give_up_open_sum(
     let account = invoice.account();
     let open = account.sums.uncollected();
     if open > 0 && invoice.is_settled() {
-        invoice.check_room()?;
+        check_room(invoice)?;
         waive(cx, invoice, &account, open.cast_signed(), None);
     }
     Ok(())
@@ -125,9 +125,9 @@ pub(crate) fn confirm_own_payment(
     payment: &Line,
 ) -> Result<(), Rejection> {
     let id = payment.id();
-    let last_report = invoice.last_report_of(id);
+    let last_report = last_report_of(invoice, id);
     let is_deliberate = cx.act.confirmed || cx.act.has_version;
-    match invoice.confirmation_of(account, payment, last_report) {
+    match confirmation_of(invoice, account, payment, last_report) {
         Confirmation::Keep(_) if last_report.is_some() && !is_deliberate => {
             let bound = "set: this payment is confirmed already, and a second confirmation \
                          keeps the money that is too much";
@@ -189,58 +189,56 @@ fn may_keep(account: &Account, payment: &Line) -> u64 {
     }
 }
 
-impl Invoice {
-    /// Decides what an operator's "charged" does for a payment that counts already. It answers the
-    /// question about that payment. If the invoice has no question, it decides about the sum.
-    fn confirmation_of(
-        &self,
-        account: &Account,
-        payment: &Line,
-        last_report: Option<LastReport>,
-    ) -> Confirmation {
-        let question = account.question_about(payment.id());
-        let has_question = !account.questions.is_empty()
-            || account.rule_change.is_some()
-            || self.share_question().is_some();
-        let kept = may_keep(account, payment);
-        let open = account.sums.uncollected();
-        // A review without a question waits for this command.
-        let is_awaited = matches!(self.phase, Phase::Review(_)) && !self.needs_review();
-        match (question, last_report) {
-            _ if self.unresolved_attempt().is_some() => Confirmation::Nothing,
-            (None, _) if has_question => Confirmation::Nothing,
-            _ if kept > 0 => Confirmation::Keep(kept),
-            (_, Some(LastReport::Confirmed)) => Confirmation::Nothing,
-            // These have other answers.
-            (Some(Question::PaidBeforeCancellation | Question::Short), _) => Confirmation::Nothing,
-            (Some(_), _) => Confirmation::EndQuestion,
-            (None, None) if open > 0 => Confirmation::GiveUp(open),
-            (None, _) if is_awaited => Confirmation::EndQuestion,
-            (None, _) => Confirmation::Nothing,
-        }
+/// Decides what an operator's "charged" does for a payment that counts already. It answers the
+/// question about that payment. If the invoice has no question, it decides about the sum.
+fn confirmation_of(
+    invoice: &Invoice,
+    account: &Account,
+    payment: &Line,
+    last_report: Option<LastReport>,
+) -> Confirmation {
+    let question = account.question_about(payment.id());
+    let has_question = !account.questions.is_empty()
+        || account.rule_change.is_some()
+        || invoice.share_question().is_some();
+    let kept = may_keep(account, payment);
+    let open = account.sums.uncollected();
+    // A review without a question waits for this command.
+    let is_awaited = matches!(invoice.phase, Phase::Review(_)) && !needs_review(invoice);
+    match (question, last_report) {
+        _ if invoice.unresolved_attempt().is_some() => Confirmation::Nothing,
+        (None, _) if has_question => Confirmation::Nothing,
+        _ if kept > 0 => Confirmation::Keep(kept),
+        (_, Some(LastReport::Confirmed)) => Confirmation::Nothing,
+        // These have other answers.
+        (Some(Question::PaidBeforeCancellation | Question::Short), _) => Confirmation::Nothing,
+        (Some(_), _) => Confirmation::EndQuestion,
+        (None, None) if open > 0 => Confirmation::GiveUp(open),
+        (None, _) if is_awaited => Confirmation::EndQuestion,
+        (None, _) => Confirmation::Nothing,
     }
+}
 
-    /// Returns the newest change of the journal, if that is an operator's "charged" for this payment.
-    fn last_report_of(&self, id: &Reference) -> Option<LastReport> {
-        let journal = self.journal();
-        // The facts that come with an entry.
-        let is_remark =
-            |fact: &&Fact| matches!(fact.kind, FactKind::Debit { .. } | FactKind::Dated { .. });
-        let fact = journal.iter().rfind(|fact| !is_remark(fact))?;
-        match &fact.kind {
-            FactKind::Confirmed { entry } if entry == id => Some(LastReport::Confirmed),
-            FactKind::Entry(posting) if posting.id == *id && posting.kind == EntryKind::Payment => {
-                (fact.origin == Origin::Operator).then_some(LastReport::Recorded)
-            }
-            _ => None,
+/// Returns the newest change of the journal, if that is an operator's "charged" for this payment.
+fn last_report_of(invoice: &Invoice, id: &Reference) -> Option<LastReport> {
+    let journal = invoice.journal();
+    // The facts that come with an entry.
+    let is_remark =
+        |fact: &&Fact| matches!(fact.kind, FactKind::Debit { .. } | FactKind::Dated { .. });
+    let fact = journal.iter().rfind(|fact| !is_remark(fact))?;
+    match &fact.kind {
+        FactKind::Confirmed { entry } if entry == id => Some(LastReport::Confirmed),
+        FactKind::Entry(posting) if posting.id == *id && posting.kind == EntryKind::Payment => {
+            (fact.origin == Origin::Operator).then_some(LastReport::Recorded)
         }
+        _ => None,
     }
+}
 
-    /// Whether a person has made the invoice due after it was paid or cancelled, also by an undo.
-    pub(super) fn was_reopened(&self) -> bool {
-        let mut journal = self.extension.journal.iter().flatten();
-        let was_cancelled = journal.any(|fact| matches!(fact.kind, FactKind::Cancelled { .. }));
-        let was_requeued = self.has_one_sum() && !self.account().book.reopened_at.is_empty();
-        (was_cancelled || was_requeued) && !self.is_cancelled()
-    }
+/// Whether a person has made the invoice due after it was paid or cancelled, also by an undo.
+pub(super) fn was_reopened(invoice: &Invoice) -> bool {
+    let mut journal = invoice.extension.journal.iter().flatten();
+    let was_cancelled = journal.any(|fact| matches!(fact.kind, FactKind::Cancelled { .. }));
+    let was_requeued = invoice.has_one_sum() && !invoice.account().book.reopened_at.is_empty();
+    (was_cancelled || was_requeued) && !invoice.is_cancelled()
 }

@@ -5,19 +5,26 @@ use billing_account::Question;
 use billing_leases::Attempt;
 
 use super::life_cycle::record_status;
-use super::questions::{claim_doubted_payment, claim_returned_payment};
+use super::questions::{claim_doubted_payment, claim_returned_payment, is_second_id_in_question};
 use super::reversals::{follow_return_dates, note_date_of_return};
 use super::second_ids::join_payments;
-use super::tracked::{Report, Source, succeeded};
+use super::tracked::{
+    Report, Source, attempt_of, end_pending, entry_of, holds_entry, is_unresolved, loss_of,
+    succeeded,
+};
 use crate::command::{Charged, EntryAnswer};
 use crate::ids::{AttemptNumber, Reference};
 use crate::journal::{Doubt, FactKind};
 use crate::ledger::attempt::invoices::review_if_unanswered;
 use crate::ledger::money::change::change_money;
-use crate::ledger::money::doubts::{Direction, doubt_money_back, doubt_unclear_reversal};
-use crate::ledger::money::journal::{append_fact, audit_entry};
+use crate::ledger::money::doubts::{
+    Direction, direction_of, doubt_money_back, doubt_unclear_reversal,
+};
+use crate::ledger::money::journal::{append_fact, audit_entry, check_room};
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::money::unchecked::note_unchecked_payment;
+use crate::ledger::money::unrecorded::open_unrecorded_news;
+use crate::ledger::own_charge::invoice::versions::accept_version;
 use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::limits::UNRECORDED_NEWS_MAX;
@@ -57,7 +64,7 @@ fn confirm_entry(
     let doubt = account.question_about(id).and(line.doubt);
     match doubt.map(|(doubt, _)| doubt) {
         Some(Doubt::SecondId | Doubt::MayRepeatNews | Doubt::OfStruckPayment) => {
-            invoice.check_room()?;
+            check_room(invoice)?;
             cx.audit_decision(&invoice.id, &format!("{id} repeats no other entry"));
             change_money(cx, invoice, MoneyChangeCause::Answer, |cx, invoice| {
                 let entry = id.clone();
@@ -97,7 +104,7 @@ fn answer_direction(
         return Err(invalid("entry_id", "that of a return or a refund"));
     };
     let is_asked = account.question_about(id).is_some();
-    if !is_asked && invoice.direction_of(id) == Some(direction) {
+    if !is_asked && direction_of(invoice, id) == Some(direction) {
         return Ok(());
     }
     let report = Report::new(payment, None, Source::Person);
@@ -137,7 +144,7 @@ pub(super) fn note_unrecorded_news(
             &format!("the news about {id} is not recorded: {why}"),
         );
     }
-    let open = invoice.unrecorded_news();
+    let open = open_unrecorded_news(invoice);
     let all = invoice
         .change()
         .extension
@@ -162,8 +169,7 @@ fn check_unrecorded_news(
     if !all.any(|news| news.id() == Some(id)) {
         return Err(invalid("entry_id", "that of news which is not recorded"));
     }
-    if invoice
-        .unrecorded_news()
+    if open_unrecorded_news(invoice)
         .iter()
         .any(|news| news.id() == Some(id))
     {
@@ -196,7 +202,7 @@ pub(crate) fn resolve_own_charged(
         return Ok(false);
     }
     let entry = &charged.reference;
-    let is_second_id = invoice.is_second_id_in_question(entry);
+    let is_second_id = is_second_id_in_question(invoice, entry);
     if !is_second_id
         && invoice.has_charge(entry)
         && invoice
@@ -210,8 +216,8 @@ pub(crate) fn resolve_own_charged(
             "that of an invoice without a question about a return or a refund: answer that first";
         return Err(invalid("invoice_id", bound));
     }
-    if invoice.holds(entry) {
-        invoice.accept_version();
+    if holds_entry(invoice, entry) {
+        accept_version(invoice);
     }
     let id = invoice.provider_id_of(entry).clone();
     let is_own = invoice.attempt(number).and_then(Attempt::own).is_some();
@@ -221,28 +227,26 @@ pub(crate) fn resolve_own_charged(
     {
         return Ok(true);
     }
-    let is_open = is_own && invoice.is_unresolved(Some(number));
-    let is_recorded_again = is_open && id == *entry && invoice.holds(&invoice.entry_of(&id));
-    let is_news = if invoice.holds(entry) || is_recorded_again {
+    let is_open = is_own && is_unresolved(invoice, Some(number));
+    let is_recorded_again =
+        is_open && id == *entry && holds_entry(invoice, &entry_of(invoice, &id));
+    let is_news = if holds_entry(invoice, entry) || is_recorded_again {
         // It was recorded without its key, or the operator confirms it.
-        is_open
-            && invoice
-                .attempt_of(entry)
-                .is_none_or(|made_by| made_by == number)
+        is_open && attempt_of(invoice, entry).is_none_or(|made_by| made_by == number)
     } else {
         let is_returned = invoice.has_own_charges()
-            && invoice.loss_of(&id).is_some()
-            && !invoice.account().book.is_void(&invoice.entry_of(&id));
+            && loss_of(invoice, &id).is_some()
+            && !invoice.account().book.is_void(&entry_of(invoice, &id));
         id == *entry && (invoice.is_pending(&id) || is_returned)
     };
     if !is_news {
-        if invoice.holds(entry) && invoice.is_pending(&id) {
-            invoice.change().end_pending(&id, None);
+        if holds_entry(invoice, entry) && invoice.is_pending(&id) {
+            end_pending(invoice.change(), &id, None);
             review_if_unanswered(cx, invoice);
         }
         return Ok(false);
     }
-    let attempt = invoice.attempt_of(&id).or(is_own.then_some(number));
+    let attempt = attempt_of(invoice, &id).or(is_own.then_some(number));
     let report = Report::new(&id, attempt, Source::Person);
     record_status(
         cx,

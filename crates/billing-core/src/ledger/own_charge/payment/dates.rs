@@ -5,7 +5,8 @@ use super::tracked::Report;
 use crate::ids::Reference;
 use crate::journal::{EntryDate, FactKind};
 use crate::ledger::money::change::change_money;
-use crate::ledger::money::journal::append_fact;
+use crate::ledger::money::doubts::has_assumed_date;
+use crate::ledger::money::journal::{append_fact, check_room};
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -47,7 +48,7 @@ pub(crate) fn replace_date(
         && line
             .at()
             .is_some_and(|at| quarters.contains(&(at.0 / QUARTER_HOUR_MS)));
-    if !is_near && invoice.has_assumed_date(&account, line) && invoice.check_room().is_ok() {
+    if !is_near && has_assumed_date(invoice, &account, line) && check_room(invoice).is_ok() {
         change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
             let entry = entry.clone();
             append_fact(cx, invoice, FactKind::Dated { entry, date });

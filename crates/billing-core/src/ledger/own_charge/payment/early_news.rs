@@ -7,6 +7,7 @@
 use crate::command::{PaymentStatus, ReportPayment};
 use crate::debt::{Awaited, Owner};
 use crate::ids::AttemptNumber;
+use crate::ledger::own_charge::state::give_to_application;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::limits::EARLY_NEWS_MAX;
@@ -40,7 +41,7 @@ pub(super) fn keep_early_news(
         early.news.payment
     );
     cx.audit_decision(&invoice.id, &words);
-    invoice.give_to_application();
+    give_to_application(invoice);
     let changed = invoice.change();
     let kept = changed.extension.early_news.get_or_insert_default();
     kept.reserve_exact(1);

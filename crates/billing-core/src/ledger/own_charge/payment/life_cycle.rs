@@ -3,11 +3,16 @@
 
 use super::money_back::record_money_back;
 use super::pending::{
-    confirm_pending, end_pending_as_failed, record_late_pending, remember_failure, start_pending,
+    confirm_pending, end_pending_as_failed, note_old_failure, record_late_pending,
+    remember_failure, start_pending,
 };
+use super::questions::is_second_id_in_question;
 use super::reversals::record_reversal;
 use super::success::{record_success, record_success_after_loss, repeat_success};
-use super::tracked::{Order, Report, Source};
+use super::tracked::{
+    Order, Report, Source, attempt_of, entry_of, has_ended_before, has_failed_before, holds_entry,
+    loss_of, order_of, unnamed_payment_of,
+};
 use crate::command::PaymentStatus;
 use crate::ids::{AmountMinor, Reference};
 use crate::journal::Doubt;
@@ -54,11 +59,11 @@ pub(crate) fn record_status(
     use PaymentStatus as News;
 
     let id = report.payment;
-    let order = invoice.order_of_status(&report, status);
-    match (invoice.payment_state(id), status, order) {
+    let order = order_of_status(invoice, &report, status);
+    match (payment_state(invoice, id), status, order) {
         // The success has overtaken this report, which may still bring the payment's attempt.
         (Ended(Succeeded) | PresentedAgain(Succeeded), News::Pending { .. }, _)
-            if order == Earlier || !invoice.may_run_again(id) =>
+            if order == Earlier || !may_run_again(invoice, id) =>
         {
             repeat_success(cx, invoice, report, None, None)
         }
@@ -67,7 +72,7 @@ pub(crate) fn record_status(
             New | Pending | Ended(Failed | Lost(_)) | PresentedAgain(Failed | Lost(_)),
             News::Pending { .. },
             _,
-        ) if invoice.unnamed_payment_of(report.attempt).is_some() => Ok(()),
+        ) if unnamed_payment_of(invoice, report.attempt).is_some() => Ok(()),
         (New, News::Pending { expected_in_ms }, _) => {
             start_pending(cx, invoice, report, *expected_in_ms, None)
         }
@@ -101,12 +106,12 @@ pub(crate) fn record_status(
         (Pending | PresentedAgain(_), News::Failed(failure), Earlier | Unclear)
             if rule!(OldFailureEndsNothing) =>
         {
-            invoice.note_old_failure(report, failure, order)
+            note_old_failure(invoice, report, failure, order)
         }
         (Pending | PresentedAgain(_), News::Failed(failure), _) => {
             end_pending_as_failed(cx, invoice, report, failure)
         }
-        (Ended(_), News::Failed(_), Earlier) if invoice.has_failed_before(id) => Ok(()),
+        (Ended(_), News::Failed(_), Earlier) if has_failed_before(invoice, id) => Ok(()),
         (New | Ended(_) | SecondId, News::Failed(failure), _) => {
             remember_failure(cx, invoice, report, failure, order)
         }
@@ -124,54 +129,54 @@ pub(crate) fn record_status(
     }
 }
 
-impl Invoice {
-    fn payment_state(&self, id: &Reference) -> PaymentState {
-        if self.is_second_id_in_question(id) {
-            return PaymentState::SecondId;
-        }
-        let end = match self.loss_of(id) {
-            Some(lost) => Some(End::Lost(lost)),
-            None if self.holds(&self.entry_of(id)) => Some(End::Succeeded),
-            None => self.has_ended_before(id).then_some(End::Failed),
-        };
-        match (end, self.is_pending(id)) {
-            (None, false) => PaymentState::New,
-            (None, true) => PaymentState::Pending,
-            (Some(end), false) => PaymentState::Ended(end),
-            (Some(end), true) => PaymentState::PresentedAgain(end),
-        }
+fn payment_state(invoice: &Invoice, id: &Reference) -> PaymentState {
+    if is_second_id_in_question(invoice, id) {
+        return PaymentState::SecondId;
     }
+    let end = match loss_of(invoice, id) {
+        Some(lost) => Some(End::Lost(lost)),
+        None if holds_entry(invoice, &entry_of(invoice, id)) => Some(End::Succeeded),
+        None => has_ended_before(invoice, id).then_some(End::Failed),
+    };
+    match (end, invoice.is_pending(id)) {
+        (None, false) => PaymentState::New,
+        (None, true) => PaymentState::Pending,
+        (Some(end), false) => PaymentState::Ended(end),
+        (Some(end), true) => PaymentState::PresentedAgain(end),
+    }
+}
 
-    /// Like [`Invoice::order_of`], with what the status itself tells.
-    fn order_of_status(&self, report: &Report<'_>, status: &PaymentStatus) -> Order {
-        let id = report.payment;
-        match (status, report.source, self.order_of(report)) {
-            // A holder sees the first status of its payment, unless its request has presented an
-            // earlier attempt's payment again.
-            (PaymentStatus::Pending { .. }, Source::Holder, _)
-                if self
-                    .attempt_of(id)
-                    .is_none_or(|made_by| Some(made_by) == report.attempt) =>
-            {
-                Order::Earlier
-            }
-            // A search may lag, and the look-up's attempt stays blocked anyway.
-            (PaymentStatus::Pending { .. }, Source::LookUp(_), _) if !self.is_pending(id) => {
-                Order::Earlier
-            }
-            // Only a second failure can be a repeat of the first.
-            (PaymentStatus::Failed(_), Source::News, Order::Unclear)
-                if !self.has_failed_before(id) =>
-            {
-                Order::Later
-            }
-            (_, _, order) => order,
+/// Like `order_of`, with what the status itself tells.
+fn order_of_status(invoice: &Invoice, report: &Report<'_>, status: &PaymentStatus) -> Order {
+    let id = report.payment;
+    match (status, report.source, order_of(invoice, report)) {
+        // A holder sees the first status of its payment, unless its request has presented an
+        // earlier attempt's payment again.
+        (PaymentStatus::Pending { .. }, Source::Holder, _)
+            if attempt_of(invoice, id).is_none_or(|made_by| Some(made_by) == report.attempt) =>
+        {
+            Order::Earlier
         }
+        // A search may lag, and the look-up's attempt stays blocked anyway.
+        (PaymentStatus::Pending { .. }, Source::LookUp(_), _) if !invoice.is_pending(id) => {
+            Order::Earlier
+        }
+        // Only a second failure can be a repeat of the first.
+        (PaymentStatus::Failed(_), Source::News, Order::Unclear)
+            if !has_failed_before(invoice, id) =>
+        {
+            Order::Later
+        }
+        (_, _, order) => order,
     }
+}
 
-    /// Whether a payment that counts may still be a running debit: it has ended before, and an
-    /// operator may yet strike its success, which is in question.
-    fn may_run_again(&self, id: &Reference) -> bool {
-        self.has_ended_before(id) && self.account().question_about(&self.entry_of(id)).is_some()
-    }
+/// Whether a payment that counts may still be a running debit: it has ended before, and an
+/// operator may yet strike its success, which is in question.
+fn may_run_again(invoice: &Invoice, id: &Reference) -> bool {
+    has_ended_before(invoice, id)
+        && invoice
+            .account()
+            .question_about(&entry_of(invoice, id))
+            .is_some()
 }

@@ -3,16 +3,23 @@
 use billing_account::Account;
 
 use super::dates::replace_assumed_date;
-use super::questions::{claim_returned_payment, question_payment};
+use super::questions::{
+    await_retry, claim_returned_payment, is_second_id_in_question, question_payment,
+};
 use super::reversals::{follow_return_dates, note_date_of_return, reverse_money_back};
+use super::second_ids::{own_payment_beside, payment_that_may_be};
 use super::success::record_implied_success;
-use super::tracked::{Order, Report};
+use super::tracked::{
+    Order, Report, entry_of, holds_entry, is_unresolved, loss_of, order_of, track_payment,
+};
 use crate::command::{MoneyBack, RecordEntry};
 use crate::entry::EntryKind;
 use crate::ids::{AmountMinor, Reference, WallTime};
 use crate::journal::Doubt;
-use crate::ledger::money::doubts::{BackKind, Direction, twins};
+use crate::ledger::money::doubts::{BackKind, Direction, direction_of, twins};
 use crate::ledger::money::returns::{record_return, verify};
+use crate::ledger::money::unrecorded::{has_money_back_of, kind_of_money_back};
+use crate::ledger::own_charge::additions::has_money_back;
 use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
@@ -28,20 +35,20 @@ pub(super) fn record_money_back(
     kind: BackKind,
 ) -> Result<(), Rejection> {
     if !cx.has(Addition::LaterNews) {
-        if invoice.has_money_back(report.payment, back, kind)? {
+        if has_money_back(invoice, report.payment, back, kind)? {
             return Ok(());
         }
         return add_money_back(cx, invoice, report, back, kind);
     }
     let account = invoice.account();
     let known = account.book.line(&back.id);
-    let is_same = |line| invoice.kind_of_money_back(line, report.payment) == Some(kind);
+    let is_same = |line| kind_of_money_back(invoice, line, report.payment) == Some(kind);
     if back.id == *report.payment || !known.is_none_or(is_same) {
         return Err(invalid("id", "new: it names another entry"));
     }
     let is_newer = note_date_of_return(cx, invoice, &back.id, Direction::Taken, &report)?;
     // The success has come without a reference, so only this report names the payment's attempt.
-    if invoice.is_unresolved(report.attempt) && invoice.has_plain_success(report.payment) {
+    if is_unresolved(invoice, report.attempt) && has_plain_success(invoice, report.payment) {
         record_implied_success(cx, invoice, Report { at: None, ..report })?;
     } else if let Some(number) = report.attempt {
         claim_returned_payment(cx, invoice, number, report.payment);
@@ -54,7 +61,7 @@ pub(super) fn record_money_back(
         follow_return_dates(cx, invoice, &back.id, Some(back.amount), report.at)?;
     }
     replace_assumed_date(cx, invoice, &back.id, &report);
-    if invoice.has_money_back_of(report.payment, back, kind) {
+    if has_money_back_of(invoice, report.payment, back, kind) {
         Ok(())
     } else {
         Err(invalid("amount_minor", "as it is recorded"))
@@ -72,12 +79,12 @@ fn add_money_back(
 ) -> Result<(), Rejection> {
     let id = report.payment;
     // After an earlier return, the payment's date is that return's, and says nothing about this one.
-    let is_overtaken = invoice.order_of(&report) == Order::Earlier
-        && (invoice.is_pending(id) || invoice.loss_of(id).is_none());
-    let is_reversed = invoice.direction_of(&back.id) == Some(Direction::Reversed);
+    let is_overtaken = order_of(invoice, &report) == Order::Earlier
+        && (invoice.is_pending(id) || loss_of(invoice, id).is_none());
+    let is_reversed = direction_of(invoice, &back.id) == Some(Direction::Reversed);
     let is_return = kind == BackKind::Return;
     let account = invoice.account();
-    let mut entry = invoice.entry_to_take_from(id, back.amount, is_return);
+    let mut entry = entry_to_take_from(invoice, id, back.amount, is_return);
     let line = account.book.line(&entry);
     let is_void = line.is_some_and(|line| line.void.is_some());
     let is_all_lost = !is_void && line.is_some_and(|line| line.is_all_lost());
@@ -89,13 +96,13 @@ fn add_money_back(
     let brings_success = line.is_none() || is_presented_again;
     if brings_success {
         record_implied_success(cx, invoice, report)?;
-        entry = invoice.entry_of(id);
+        entry = entry_of(invoice, id);
     }
     if is_reversed {
         reverse_money_back(cx, invoice, &back.id, &kind.of(&entry))?;
-    } else if is_return && !is_void && !invoice.is_second_id_in_question(id) {
-        let ends_pending = brings_success && invoice.holds(&entry);
-        let payment = invoice.change().track(id)?;
+    } else if is_return && !is_void && !is_second_id_in_question(invoice, id) {
+        let ends_pending = brings_success && holds_entry(invoice, &entry);
+        let payment = track_payment(invoice.change(), id)?;
         payment.attempt = report.attempt;
         payment.date_new_status(report.at);
         if is_overtaken {
@@ -103,7 +110,7 @@ fn add_money_back(
         } else if ends_pending {
             payment.pending = None;
         }
-        invoice.await_retry();
+        await_retry(invoice);
     }
     let mut record = RecordEntry::new(&invoice.id, &back.id, kind.of(&entry));
     record.amount = Some(back.amount);
@@ -115,16 +122,16 @@ fn add_money_back(
     record_return(cx, invoice, &record, false)?;
     // The provider may have two ids for one payment, whose money is then gone.
     let other = match line {
-        None if cx.has(Addition::LaterNews) => invoice
-            .own_payment_beside(&entry)
-            .or_else(|| payment_beside(&account)),
-        None => invoice.own_payment_beside(&entry),
+        None if cx.has(Addition::LaterNews) => {
+            own_payment_beside(invoice, &entry).or_else(|| payment_beside(&account))
+        }
+        None => own_payment_beside(invoice, &entry),
         Some(line) if is_return && line.counts && cx.has(Addition::LaterNews) => {
-            invoice.payment_that_may_be(&account, line)
+            payment_that_may_be(invoice, &account, line)
         }
         Some(_) => None,
     };
-    if let Some(other) = other.filter(|_| !invoice.is_second_id_in_question(id)) {
+    if let Some(other) = other.filter(|_| !is_second_id_in_question(invoice, id)) {
         question_payment(cx, invoice, other, Doubt::MayHaveOtherId);
     }
     Ok(())
@@ -137,36 +144,36 @@ fn payment_beside(account: &Account) -> Option<Reference> {
     Some(payment.id().clone())
 }
 
-impl Invoice {
-    /// Whether the payment is recorded, is not pending again, and has lost no money to a bank.
-    fn has_plain_success(&self, id: &Reference) -> bool {
-        self.has_charge(&self.entry_of(id)) && !self.is_pending(id) && self.loss_of(id).is_none()
-    }
+/// Whether the payment is recorded, is not pending again, and has lost no money to a bank.
+fn has_plain_success(invoice: &Invoice, id: &Reference) -> bool {
+    invoice.has_charge(&entry_of(invoice, id))
+        && !invoice.is_pending(id)
+        && loss_of(invoice, id).is_none()
+}
 
-    /// Returns the entry of the payment from which a return or a refund takes `amount`: the newest one
-    /// that has so much left, or else the one with the most. A payment that was recorded again has
-    /// several, and an operator may have struck the newest.
-    fn entry_to_take_from(
-        &self,
-        id: &Reference,
-        amount: AmountMinor,
-        is_return: bool,
-    ) -> Reference {
-        let account = self.account();
-        let taken = |entry: &Reference| {
-            let line = account.book.line(entry).filter(|line| line.counts);
-            let left = line.map_or(0, |line| {
-                let gone = if is_return { line.lost } else { line.refunded };
-                line.amount.saturating_sub(gone)
-            });
-            left.min(amount.get())
-        };
-        // An entry in question may be no money, and would take this return or refund with it.
-        let is_sure = |entry: &Reference| account.book.has_one_sum && !account.doubts(entry);
-        // Of equal entries, this returns the last.
-        let best = self
-            .entries_of(id)
-            .max_by_key(|entry| (taken(entry), is_sure(entry)));
-        best.unwrap_or_else(|| id.clone())
-    }
+/// Returns the entry of the payment from which a return or a refund takes `amount`: the newest one
+/// that has so much left, or else the one with the most. A payment that was recorded again has
+/// several, and an operator may have struck the newest.
+fn entry_to_take_from(
+    invoice: &Invoice,
+    id: &Reference,
+    amount: AmountMinor,
+    is_return: bool,
+) -> Reference {
+    let account = invoice.account();
+    let taken = |entry: &Reference| {
+        let line = account.book.line(entry).filter(|line| line.counts);
+        let left = line.map_or(0, |line| {
+            let gone = if is_return { line.lost } else { line.refunded };
+            line.amount.saturating_sub(gone)
+        });
+        left.min(amount.get())
+    };
+    // An entry in question may be no money, and would take this return or refund with it.
+    let is_sure = |entry: &Reference| account.book.has_one_sum && !account.doubts(entry);
+    // Of equal entries, this returns the last.
+    let best = invoice
+        .entries_of(id)
+        .max_by_key(|entry| (taken(entry), is_sure(entry)));
+    best.unwrap_or_else(|| id.clone())
 }

@@ -8,7 +8,9 @@ use super::dates::replace_assumed_date;
 use super::early_news::keep_early_news;
 use super::life_cycle::record_status;
 use super::questions::question_payment;
-use super::tracked::{Report, Source};
+use super::tracked::{
+    Report, Source, attempt_of, entry_of, holds_entry, track_payment, unnamed_payment_of,
+};
 use crate::audit::AuditEvent;
 use crate::command::{Charged, PaymentStatus, QuestionPayment, ReportPayment, Resolution};
 use crate::day::Day;
@@ -16,7 +18,7 @@ use crate::ids::{AttemptNumber, Detail, Evidence, FencingToken, IdempotencyKey};
 use crate::journal::Doubt;
 use crate::ledger::attempt::attempts::own_key;
 use crate::ledger::money::unchecked::note_unchecked_from;
-use crate::ledger::own_charge::state::own_reply;
+use crate::ledger::own_charge::state::{check_not_for_workers, give_to_application, own_reply};
 use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::invoice_handle::{InvoiceHandle, not_found};
 use crate::ledger::record::state::Invoice;
@@ -37,7 +39,7 @@ pub(crate) fn report_payment(
     news: &ReportPayment,
     day: Option<TimeRange>,
 ) -> Result<Reply, Rejection> {
-    invoice.check_not_for_workers()?;
+    check_not_for_workers(invoice)?;
     let is_by_gate = |attempt: &Attempt| attempt.terms.is_some() && attempt.own().is_none();
     if !invoice.has_own_charges() && invoice.slot.attempts().iter().any(is_by_gate) {
         let bound = "that of an invoice which no worker has charged";
@@ -94,7 +96,7 @@ fn try_news(
     let payment = &invoice.first_id_of(&news.payment).clone();
     let named = named_attempt(cx, invoice, news);
     let is_own = |number: &AttemptNumber| invoice.attempt(*number).and_then(Attempt::own).is_some();
-    let mut attempt = invoice.attempt_of(payment).or(named.filter(is_own));
+    let mut attempt = attempt_of(invoice, payment).or(named.filter(is_own));
     if !rule!(NewsNamesItsPayment) {
         attempt = invoice
             .unresolved_attempt()
@@ -116,13 +118,13 @@ fn try_news(
         is_foreign: news.reference.is_some() && named.is_none() && attempt.is_none(),
     };
     // The news may be about a payment that was reported without its id, or about another one.
-    let is_new = attempt.is_none() && !invoice.has_charge(&invoice.entry_of(payment));
+    let is_new = attempt.is_none() && !invoice.has_charge(&entry_of(invoice, payment));
     let unnamed = invoice
         .slot
         .attempts()
         .iter()
         .filter(|_| is_new && !matches!(news.status, PaymentStatus::Pending { .. }))
-        .find_map(|attempt| invoice.unnamed_payment_of(Some(attempt.number)));
+        .find_map(|attempt| unnamed_payment_of(invoice, Some(attempt.number)));
     let next_record = cx.audit.last_index() + 1;
     cx.act.day = report.at.filter(|_| day.is_some()).map(Day::of);
     record_status(cx, invoice, report, &news.status)?;
@@ -131,12 +133,12 @@ fn try_news(
         .tracked(payment)
         .is_none_or(|known| known.repeats == 0);
     if is_first && matches!(news.status, PaymentStatus::Succeeded { .. }) {
-        let entry = invoice.entry_of(payment);
+        let entry = entry_of(invoice, payment);
         replace_assumed_date(cx, invoice, &entry, &report);
     }
     // News may come before the invoice's first Begin.
     if is_new && !invoice.has_own_charges() && invoice.has_charge(payment) {
-        invoice.give_to_application();
+        give_to_application(invoice);
         note_unchecked_from(cx, next_record);
     }
     if let Some(entry) = unnamed {
@@ -215,12 +217,12 @@ pub(crate) fn question_shared_id(
     question: &QuestionPayment,
 ) -> Result<Reply, Rejection> {
     let id = &question.payment;
-    let entry = invoice.entry_of(id);
+    let entry = entry_of(invoice, id);
     let known = invoice.tracked(id);
-    if invoice.holds(&entry) && known.is_none_or(|payment| payment.other_invoice.is_none()) {
+    if holds_entry(invoice, &entry) && known.is_none_or(|payment| payment.other_invoice.is_none()) {
         let other = &question.other_invoice;
         let changed = invoice.change();
-        changed.track(id)?.other_invoice = Some(other.clone());
+        track_payment(changed, id)?.other_invoice = Some(other.clone());
         let why = format!("invoice {other} has a payment with the same id {id}");
         changed.notes_mut().reason = Detail::new(&why).ok();
         question_payment(cx, invoice, entry, Doubt::SharedId);

@@ -3,7 +3,9 @@
 use billing_leases::{Attempt, Decline, Proof};
 
 use super::questions::question_payment;
-use super::tracked::{Order, Report, Source};
+use super::tracked::{
+    Order, Report, Source, attempt_of, entry_of, holds_entry, is_unresolved, track_payment,
+};
 use crate::audit::AuditEvent;
 use crate::collection::{Unpaid, UnpaidCause};
 use crate::command::{Finality, OwnRetry, PaymentFailure};
@@ -15,7 +17,7 @@ use crate::ledger::own_charge::additions::failed_payment_article;
 use crate::ledger::own_charge::attempt_end::{
     await_next_call, end_own_attempt, next_after_decline,
 };
-use crate::ledger::own_charge::state::is_key_honoured;
+use crate::ledger::own_charge::state::{give_to_application, is_key_honoured};
 use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
@@ -36,7 +38,7 @@ pub(super) fn start_pending(
     let wall = cx.wall_earliest();
     let expected_at = expected_in_ms.map(|ms| wall.plus(ms));
     let is_again = after_end.is_some();
-    let payment = invoice.change().track(report.payment)?;
+    let payment = track_payment(invoice.change(), report.payment)?;
     payment.attempt = report.attempt.or(payment.attempt);
     payment.date_new_status(report.at);
     payment.pending = Some(Pending {
@@ -47,8 +49,8 @@ pub(super) fn start_pending(
         is_again,
         is_unclear: report.is_foreign || after_end == Some(Order::Unclear),
     });
-    invoice.give_to_application();
-    if invoice.is_unresolved(report.attempt) {
+    give_to_application(invoice);
+    if is_unresolved(invoice, report.attempt) {
         invoice.change().extension.unpaid = None;
     } else if let Some(number) = report.attempt {
         // A request that was reported as not sent has arrived, so its key is not kept.
@@ -70,7 +72,7 @@ pub(super) fn confirm_pending(
     order: Order,
 ) -> Result<(), Rejection> {
     let expected_at = expected_in_ms.map(|ms| cx.wall_earliest().plus(ms));
-    let payment = invoice.change().track(report.payment)?;
+    let payment = track_payment(invoice.change(), report.payment)?;
     payment.attempt = report.attempt.or(payment.attempt);
     let Some(pending) = &mut payment.pending else {
         return Ok(());
@@ -101,10 +103,10 @@ pub(super) fn record_late_pending(
 ) -> Result<(), Rejection> {
     let known = invoice.tracked(report.payment);
     if let Some(failure) = known.and_then(|payment| payment.failure.clone())
-        && invoice.is_unresolved(report.attempt)
+        && is_unresolved(invoice, report.attempt)
         && matches!(report.source, Source::Holder | Source::News)
     {
-        invoice.change().track(report.payment)?.attempt = report.attempt;
+        track_payment(invoice.change(), report.payment)?.attempt = report.attempt;
         decline_attempt(cx, invoice, report.payment, &failure);
     }
     Ok(())
@@ -118,18 +120,18 @@ pub(super) fn end_pending_as_failed(
     failure: &PaymentFailure,
 ) -> Result<(), Rejection> {
     let id = report.payment;
-    let payment = invoice.change().track(id)?;
+    let payment = track_payment(invoice.change(), id)?;
     let pending = payment.pending.take();
     payment.attempt = report.attempt.or(payment.attempt);
     payment.failure = Some(failure.clone());
     payment.date_new_status(report.at);
-    if invoice.is_unresolved(report.attempt) {
+    if is_unresolved(invoice, report.attempt) {
         decline_attempt(cx, invoice, id, failure);
-    } else if pending.is_some_and(|pending| invoice.is_new_decline(&report, &pending, failure)) {
+    } else if pending.is_some_and(|pending| is_new_decline(invoice, &report, &pending, failure)) {
         decline_without_attempt(cx, invoice, id, failure);
     }
-    let entry = invoice.entry_of(id);
-    if invoice.holds(&entry) && rule!(FailureOfPaidIsQuestion) {
+    let entry = entry_of(invoice, id);
+    if holds_entry(invoice, &entry) && rule!(FailureOfPaidIsQuestion) {
         question_payment(cx, invoice, entry, Doubt::AlsoFailed);
     }
     Ok(())
@@ -146,7 +148,7 @@ pub(super) fn remember_failure(
     order: Order,
 ) -> Result<(), Rejection> {
     let id = report.payment;
-    let payment = invoice.change().track(id)?;
+    let payment = track_payment(invoice.change(), id)?;
     let is_first = payment.failure.is_none();
     payment.attempt = report.attempt.or(payment.attempt);
     if is_first {
@@ -160,9 +162,9 @@ pub(super) fn remember_failure(
         .attempt
         .filter(|_| is_first)
         .and_then(|number| invoice.payment_of_attempt(number).cloned());
-    let entry = Some(invoice.entry_of(id)).filter(|entry| invoice.holds(entry));
+    let entry = Some(entry_of(invoice, id)).filter(|entry| holds_entry(invoice, entry));
     if entry.is_some() && order == Order::Earlier {
-        let payment = invoice.change().track(id)?;
+        let payment = track_payment(invoice.change(), id)?;
         payment.assume_pending(cx.scalars.now, cx.wall_earliest());
     }
     if let Some(entry) = entry.or(of_attempt)
@@ -187,7 +189,7 @@ pub(crate) fn keep_final_failure(
     if !cx.has(Addition::LaterNews)
         || !is_final
         || is_kept
-        || !invoice.is_unresolved(report.attempt)
+        || !is_unresolved(invoice, report.attempt)
     {
         return;
     }
@@ -278,7 +280,7 @@ fn note_failure(
 ) {
     let which = failed_payment_article(cx);
     let reason = Detail::new(&format!("{which} payment {payment} has failed")).ok();
-    let number = invoice.attempt_of(payment);
+    let number = attempt_of(invoice, payment);
     let changed = invoice.change();
     changed.notes_mut().reason = reason.clone();
     changed.extension.unpaid = Some(Unpaid {
@@ -297,40 +299,36 @@ fn note_failure(
     cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, number);
 }
 
-impl InvoiceHandle {
-    /// Notes a failure that may be older than the payment's "pending", which therefore stands.
-    pub(super) fn note_old_failure(
-        &mut self,
-        report: Report<'_>,
-        failure: &PaymentFailure,
-        order: Order,
-    ) -> Result<(), Rejection> {
-        if report.source == Source::News {
-            let payment = self.change().track(report.payment)?;
-            payment.failure.get_or_insert_with(|| failure.clone());
-            if let Some(pending) = &mut payment.pending {
-                pending.is_again = true;
-                pending.is_unclear |= order == Order::Unclear;
-            }
+/// Notes a failure that may be older than the payment's "pending", which therefore stands.
+pub(super) fn note_old_failure(
+    invoice: &mut InvoiceHandle,
+    report: Report<'_>,
+    failure: &PaymentFailure,
+    order: Order,
+) -> Result<(), Rejection> {
+    if report.source == Source::News {
+        let payment = track_payment(invoice.change(), report.payment)?;
+        payment.failure.get_or_insert_with(|| failure.clone());
+        if let Some(pending) = &mut payment.pending {
+            pending.is_again = true;
+            pending.is_unclear |= order == Order::Unclear;
         }
-        Ok(())
     }
+    Ok(())
 }
 
-impl Invoice {
-    /// Whether the failure of this pending payment must delay the next attempt, although it ends
-    /// none. That of an unclear one may be a repeat, and a holder may have reported the decline.
-    /// A final failure always stops the attempts.
-    fn is_new_decline(
-        &self,
-        report: &Report<'_>,
-        pending: &Pending,
-        failure: &PaymentFailure,
-    ) -> bool {
-        let attempt = report.attempt.and_then(|number| self.attempt(number));
-        let is_counted = !pending.is_again && attempt.is_some_and(|ended| ended.decline.is_some());
-        self.phase == Phase::Ready
-            && self.unresolved_attempt().is_none()
-            && (failure.retry == OwnRetry::Never || !(pending.is_unclear || is_counted))
-    }
+/// Whether the failure of this pending payment must delay the next attempt, although it ends
+/// none. That of an unclear one may be a repeat, and a holder may have reported the decline.
+/// A final failure always stops the attempts.
+fn is_new_decline(
+    invoice: &Invoice,
+    report: &Report<'_>,
+    pending: &Pending,
+    failure: &PaymentFailure,
+) -> bool {
+    let attempt = report.attempt.and_then(|number| invoice.attempt(number));
+    let is_counted = !pending.is_again && attempt.is_some_and(|ended| ended.decline.is_some());
+    invoice.phase == Phase::Ready
+        && invoice.unresolved_attempt().is_none()
+        && (failure.retry == OwnRetry::Never || !(pending.is_unclear || is_counted))
 }

@@ -2,14 +2,17 @@
 
 use billing_account::{Line, Question};
 
+use super::tracked::{attempt_of, entry_of, is_unresolved, unnamed_payment_of};
 use crate::audit::AuditEvent;
 use crate::command::Charged;
 use crate::entry::VoidReason;
 use crate::ids::{AttemptNumber, Evidence, FencingToken, Reference};
 use crate::journal::{Doubt, FactKind};
+use crate::ledger::collection::matters::{asks_about_version, awaits_payment_for_version};
 use crate::ledger::money::change::change_money;
 use crate::ledger::money::journal::append_fact;
 use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::money::unrecorded::open_unrecorded_news;
 use crate::ledger::own_charge::additions::stored_doubt;
 use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -25,30 +28,26 @@ pub(super) fn claim_returned_payment(
     number: AttemptNumber,
     id: &Reference,
 ) -> bool {
-    if !cx.has(Addition::LaterNews) || !invoice.is_unresolved(Some(number)) {
+    if !cx.has(Addition::LaterNews) || !is_unresolved(invoice, Some(number)) {
         return false;
     }
     let account = invoice.account();
-    let entry = invoice.entry_of(id);
+    let entry = entry_of(invoice, id);
     let mut returns = account.book.returns_of(&entry);
     let is_claimed = invoice.awaits_retry()
         && returns.any(Line::is_dispute)
         && !invoice.is_pending(id)
-        && invoice
-            .attempt_of(id)
-            .is_none_or(|made_by| made_by == number);
+        && attempt_of(invoice, id).is_none_or(|made_by| made_by == number);
     if is_claimed {
         settle_by_entry(cx, invoice, number, &entry);
     }
     is_claimed
 }
 
-impl InvoiceHandle {
-    /// Lets no attempt begin before a retry, because a bank has returned money.
-    pub(super) fn await_retry(&mut self) {
-        if rule!(ReturnWaitsForRetry) {
-            self.change().extension.awaits_retry = Some(());
-        }
+/// Lets no attempt begin before a retry, because a bank has returned money.
+pub(super) fn await_retry(invoice: &mut InvoiceHandle) {
+    if rule!(ReturnWaitsForRetry) {
+        invoice.change().extension.awaits_retry = Some(());
     }
 }
 
@@ -65,8 +64,8 @@ pub(crate) fn claim_doubted_payment(
     id: &Reference,
 ) -> bool {
     let is_claimed = cx.has(Addition::UnnamedPayments)
-        && invoice.is_unresolved(Some(number))
-        && invoice.attempt_of(id).is_some_and(|other| other != number)
+        && is_unresolved(invoice, Some(number))
+        && attempt_of(invoice, id).is_some_and(|other| other != number)
         && invoice.account().question_about(id).is_some();
     if is_claimed {
         settle_by_entry(cx, invoice, number, id);
@@ -95,29 +94,27 @@ pub(crate) fn question_payment(
     }
 }
 
-impl Invoice {
-    /// Whether the report names another amount or currency than this entry has.
-    pub(super) fn has_other_sum(&self, entry: &Reference, report: &Charged) -> bool {
-        let recorded = self
-            .charges
-            .iter()
-            .find(|charge| charge.reference == *entry);
-        recorded.is_some_and(|recorded| {
-            let currency = recorded.currency.or(self.currency());
-            (report.amount.is_some() && report.amount != recorded.amount)
-                || (report.currency.is_some() && report.currency != currency)
-        })
-    }
+/// Whether the report names another amount or currency than this entry has.
+pub(super) fn has_other_sum(invoice: &Invoice, entry: &Reference, report: &Charged) -> bool {
+    let recorded = invoice
+        .charges
+        .iter()
+        .find(|charge| charge.reference == *entry);
+    recorded.is_some_and(|recorded| {
+        let currency = recorded.currency.or(invoice.currency());
+        (report.amount.is_some() && report.amount != recorded.amount)
+            || (report.currency.is_some() && report.currency != currency)
+    })
+}
 
-    pub(crate) fn is_second_id_in_question(&self, id: &Reference) -> bool {
-        // `struck` is cheap, and is true of every payment that does not count.
-        self.struck(id)
-            && self
-                .account()
-                .book
-                .void_of(id)
-                .is_some_and(|void| void.reason == VoidReason::SecondId)
-    }
+pub(crate) fn is_second_id_in_question(invoice: &Invoice, id: &Reference) -> bool {
+    // `struck` is cheap, and is true of every payment that does not count.
+    invoice.struck(id)
+        && invoice
+            .account()
+            .book
+            .void_of(id)
+            .is_some_and(|void| void.reason == VoidReason::SecondId)
 }
 
 /// Ends the unresolved attempt with an entry that was recorded without it, such as `pay_7#2`.
@@ -144,41 +141,39 @@ pub(super) fn settle_by_entry(
     });
 }
 
-impl Invoice {
-    /// Whether an excess of own payments may not exist, so an operator must not refund it yet.
-    pub(crate) fn is_own_excess_unsure(&self) -> bool {
-        self.may_count_payment_twice()
-            || self.may_have_guessed_amount()
-            || !self.unrecorded_news().is_empty()
-            || (self.has_one_sum() && self.asks_about_version())
-            || (self.may_be_charged() && self.awaits_payment_for_version())
-    }
+/// Whether an excess of own payments may not exist, so an operator must not refund it yet.
+pub(crate) fn is_own_excess_unsure(invoice: &Invoice) -> bool {
+    may_count_payment_twice(invoice)
+        || may_have_guessed_amount(invoice)
+        || !open_unrecorded_news(invoice).is_empty()
+        || (invoice.has_one_sum() && asks_about_version(invoice))
+        || (invoice.may_be_charged() && awaits_payment_for_version(invoice))
+}
 
-    /// Whether an operator must still confirm the amount of a payment that belongs to no attempt.
-    /// For example, attempts have asked for 49 and then for 54, and a return of 49 without a
-    /// reference is the first news of its payment. The ledger guesses that the payment was 54.
-    fn may_have_guessed_amount(&self) -> bool {
-        let account = self.account();
-        self.has_own_charges()
-            && account
-                .asked(Question::OtherSum)
-                .filter_map(|entry| account.book.line(entry))
-                .any(|line| line.is_from_outside())
-    }
+/// Whether an operator must still confirm the amount of a payment that belongs to no attempt.
+/// For example, attempts have asked for 49 and then for 54, and a return of 49 without a
+/// reference is the first news of its payment. The ledger guesses that the payment was 54.
+fn may_have_guessed_amount(invoice: &Invoice) -> bool {
+    let account = invoice.account();
+    invoice.has_own_charges()
+        && account
+            .asked(Question::OtherSum)
+            .filter_map(|entry| account.book.line(entry))
+            .any(|line| line.is_from_outside())
+}
 
-    /// Whether two entries may be one own payment, and no operator has answered yet. For example, a
-    /// holder reports a payment without its id, and a webhook names the id without the reference.
-    fn may_count_payment_twice(&self) -> bool {
-        let has_unnamed = self.slot.attempts().iter().any(|attempt| {
-            attempt.own().is_some() && self.unnamed_payment_of(Some(attempt.number)).is_some()
-        });
-        let account = self.account();
-        let may_have_other_id = |entry| {
-            let doubt = account.book.line(entry).and_then(|line| line.doubt);
-            matches!(doubt, Some((Doubt::MayHaveOtherId, _)))
-        };
-        account.questions.iter().any(|(entry, _)| {
-            has_unnamed || may_have_other_id(entry) || self.repeated_payment(entry) != entry
-        })
-    }
+/// Whether two entries may be one own payment, and no operator has answered yet. For example, a
+/// holder reports a payment without its id, and a webhook names the id without the reference.
+fn may_count_payment_twice(invoice: &Invoice) -> bool {
+    let has_unnamed = invoice.slot.attempts().iter().any(|attempt| {
+        attempt.own().is_some() && unnamed_payment_of(invoice, Some(attempt.number)).is_some()
+    });
+    let account = invoice.account();
+    let may_have_other_id = |entry| {
+        let doubt = account.book.line(entry).and_then(|line| line.doubt);
+        matches!(doubt, Some((Doubt::MayHaveOtherId, _)))
+    };
+    account.questions.iter().any(|(entry, _)| {
+        has_unnamed || may_have_other_id(entry) || invoice.repeated_payment(entry) != entry
+    })
 }

@@ -6,19 +6,23 @@
 
 use billing_account::Line;
 
-use super::questions::question_payment;
-use super::second_ids::join_payments;
+use super::questions::{await_retry, question_payment};
+use super::second_ids::{join_payments, payment_that_may_be};
 use super::success::record_implied_success;
-use super::tracked::{Report, Source};
+use super::tracked::{Report, Source, entry_of, holds_entry, note_date};
 use crate::command::{PaymentNews, ReportOnPayment};
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, Reference, WallTime};
 use crate::journal::{Doubt, EntryDate, FactKind, Origin, Posting};
 use crate::ledger::money::change::change_money;
-use crate::ledger::money::doubts::{BackKind, Direction, doubt_money_back};
+use crate::ledger::money::doubts::{
+    BackKind, Direction, dates_of_return, direction_of, doubt_money_back, has_assumed_date,
+    store_return_dates, suspect_reversal,
+};
 use crate::ledger::money::journal::append_from;
 use crate::ledger::money::returns::{count_again, reverse};
 use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::money::unrecorded::kind_of_money_back;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
@@ -40,7 +44,7 @@ pub(super) fn record_reversal(
 ) -> Result<(), Rejection> {
     let account = invoice.account();
     let known = account.book.line(id);
-    let is_of_payment = |line| invoice.kind_of_money_back(line, report.payment).is_some();
+    let is_of_payment = |line| kind_of_money_back(invoice, line, report.payment).is_some();
     if id == report.payment || !known.is_none_or(is_of_payment) {
         return Err(invalid(
             "id",
@@ -57,7 +61,7 @@ pub(super) fn record_reversal(
     } else {
         let words = format!("the provider has reversed {id}, which is not recorded yet");
         cx.audit_decision(&invoice.id, &words);
-        let entry = invoice.entry_of(report.payment);
+        let entry = entry_of(invoice, report.payment);
         if account.book.line(&entry).is_none() {
             record_implied_success(cx, invoice, report)?;
         }
@@ -71,13 +75,13 @@ pub(super) fn record_reversal(
         let is_typed = line.is_typed(&account) && BackKind::of_line(line).is_some();
         match known {
             Some(known) => is_typed && is_struck(known),
-            None => is_typed || invoice.kind_of_money_back(line, report.payment).is_some(),
+            None => is_typed || kind_of_money_back(invoice, line, report.payment).is_some(),
         }
     };
     let standing = account.book.lines.iter().filter(|line| line.void.is_none());
     let others: Vec<&Line> = standing.filter(may_be_it).collect();
     for other in others {
-        invoice.suspect_reversal(other.id(), report.time_range());
+        suspect_reversal(invoice, other.id(), report.time_range());
         follow_return_dates(cx, invoice, other.id(), None, None)?;
     }
     Ok(())
@@ -93,7 +97,7 @@ pub(super) fn note_date_of_return(
     direction: Direction,
     report: &Report<'_>,
 ) -> Result<bool, Rejection> {
-    let before = invoice.return_dates(id);
+    let before = dates_of_return(invoice, id);
     let mut dates = before.clone();
     let (own, opposite) = match direction {
         Direction::Taken => (&mut dates.taken, &mut dates.reversed),
@@ -124,7 +128,7 @@ pub(super) fn note_date_of_return(
         .unwrap_or_default();
     let others = all.iter().filter(|known| known.id != *id).count();
     Bound::ChargesPerInvoice.check(others, ENTRIES_MAX)?;
-    invoice.store_return_dates(dates);
+    store_return_dates(invoice, dates);
     Ok(true)
 }
 
@@ -141,7 +145,7 @@ pub(super) fn follow_return_dates(
     let Some(line) = account.book.line(id) else {
         return Ok(());
     };
-    match (invoice.direction_of(id), line.void) {
+    match (direction_of(invoice, id), line.void) {
         (None, _) => {
             ask_about_reversal(cx, invoice, line);
             return Ok(());
@@ -178,7 +182,7 @@ pub(super) fn reverse_money_back(
     if !standing.any(|line| line.is_dispute() && line.id() != id) {
         invoice.change().extension.awaits_retry = None;
     }
-    let reversed = invoice.return_dates(id).reversed;
+    let reversed = dates_of_return(invoice, id).reversed;
     let report = ReportOnPayment {
         invoice: invoice.id.clone(),
         payment: payment.clone(),
@@ -193,12 +197,12 @@ pub(super) fn reverse_money_back(
     let repeats: Vec<Reference> = invoice.entries_of(&provider_id).collect();
     for repeat in repeats.iter().filter(|repeat| *repeat != payment) {
         // Its return has seemed to be of a second success, because this one still counted.
-        if invoice.is_only_implied(repeat) || invoice.is_lost_unconfirmed(repeat) {
+        if is_only_implied(invoice, repeat) || is_lost_unconfirmed(invoice, repeat) {
             join_payments(cx, invoice, repeat, payment)?;
         }
     }
-    let newest = invoice.entry_of(&provider_id);
-    if newest != *payment && invoice.holds(&newest) {
+    let newest = entry_of(invoice, &provider_id);
+    if newest != *payment && holds_entry(invoice, &newest) {
         // The win may have been reported as a second success of the payment too.
         question_payment(cx, invoice, newest, Doubt::SucceededAgain);
     }
@@ -223,8 +227,8 @@ fn take_money_again(
     };
     if let EntryKind::Dispute { payment } = line.kind() {
         let payment = invoice.provider_id_of(payment).clone();
-        invoice.change().note_date(&payment, at);
-        invoice.await_retry();
+        note_date(invoice.change(), &payment, at);
+        await_retry(invoice);
     }
     let failed = &mut invoice.change().extension.failed_refunds;
     failed
@@ -238,7 +242,7 @@ fn take_money_again(
     if let EntryKind::Dispute { payment } = line.kind() {
         let account = invoice.account();
         let payment = account.book.line(payment);
-        if let Some(other) = payment.and_then(|line| invoice.payment_that_may_be(&account, line)) {
+        if let Some(other) = payment.and_then(|line| payment_that_may_be(invoice, &account, line)) {
             question_payment(cx, invoice, other, Doubt::MayHaveOtherId);
         }
     }
@@ -248,26 +252,24 @@ fn ask_about_reversal(cx: &mut Context, invoice: &mut InvoiceHandle, line: &Line
     question_payment(cx, invoice, line.id().clone(), Doubt::UnclearReversal);
 }
 
-impl Invoice {
-    /// Whether this payment counts, and is known only from news of its return or its refund.
-    pub(crate) fn is_only_implied(&self, entry: &Reference) -> bool {
-        let account = self.account();
-        let journal = self.journal();
-        let recorded_at = |line: &Line| journal[line.position].recorded_at;
-        account.book.line(entry).is_some_and(|payment| {
-            let mut returns = account.book.returns_of(entry);
-            payment.counts
-                && payment.moved == 0
-                && self.has_assumed_date(&account, payment)
-                && returns.any(|back| recorded_at(back) == recorded_at(payment))
-        })
-    }
+/// Whether this payment counts, and is known only from news of its return or its refund.
+pub(crate) fn is_only_implied(invoice: &Invoice, entry: &Reference) -> bool {
+    let account = invoice.account();
+    let journal = invoice.journal();
+    let recorded_at = |line: &Line| journal[line.position].recorded_at;
+    account.book.line(entry).is_some_and(|payment| {
+        let mut returns = account.book.returns_of(entry);
+        payment.counts
+            && payment.moved == 0
+            && has_assumed_date(invoice, &account, payment)
+            && returns.any(|back| recorded_at(back) == recorded_at(payment))
+    })
+}
 
-    /// Whether a bank has taken all of this repeated success while it was in question.
-    fn is_lost_unconfirmed(&self, entry: &Reference) -> bool {
-        self.account().book.line(entry).is_some_and(|payment| {
-            let is_doubted = matches!(payment.doubt, Some((Doubt::SucceededAgain, _)));
-            is_doubted && payment.counts && payment.moved == 0 && payment.is_all_lost()
-        })
-    }
+/// Whether a bank has taken all of this repeated success while it was in question.
+fn is_lost_unconfirmed(invoice: &Invoice, entry: &Reference) -> bool {
+    invoice.account().book.line(entry).is_some_and(|payment| {
+        let is_doubted = matches!(payment.doubt, Some((Doubt::SucceededAgain, _)));
+        is_doubted && payment.counts && payment.moved == 0 && payment.is_all_lost()
+    })
 }

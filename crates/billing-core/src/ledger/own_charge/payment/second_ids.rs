@@ -5,13 +5,14 @@
 
 use billing_account::{Account, Line};
 
-use super::questions::question_payment;
+use super::questions::{await_retry, question_payment};
+use super::tracked::{attempt_of, entry_of, note_date};
 use crate::entry::EntryKind;
 use crate::ids::{Evidence, Reference, WallTime};
 use crate::journal::{Doubt, FactKind};
 use crate::ledger::money::change::change_money;
 use crate::ledger::money::doubts::doubt_money_back;
-use crate::ledger::money::journal::append_fact;
+use crate::ledger::money::journal::{append_fact, check_room};
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -30,13 +31,13 @@ pub(super) fn doubt_twin_of_returned(
     if !cx.has(Addition::LaterNews) || !invoice.has_journal() {
         return;
     }
-    if invoice.attempt_of(id).is_some() && !invoice.awaits_retry() {
+    if attempt_of(invoice, id).is_some() && !invoice.awaits_retry() {
         return;
     }
     let account = invoice.account();
     let book = &account.book;
     let Some(new) = book
-        .line(&invoice.entry_of(id))
+        .line(&entry_of(invoice, id))
         .filter(|line| line.is_received())
     else {
         return;
@@ -44,7 +45,7 @@ pub(super) fn doubt_twin_of_returned(
     let may_be_of_new = |returned: &Line| {
         let payment = returned.kind().payment().and_then(|id| book.line(id));
         at <= returned.at()
-            && payment.is_some_and(|payment| invoice.may_be_one_payment(new, payment))
+            && payment.is_some_and(|payment| may_be_one_payment(invoice, new, payment))
     };
     if book
         .counted()
@@ -91,7 +92,7 @@ pub(super) fn join_payments(
         let bound = "that of a payment which counts, has the same currency, and is not split";
         return Err(invalid("same_as_entry_id", bound));
     }
-    invoice.check_room()?;
+    check_room(invoice)?;
     let words = format!("{} is the same payment as {}", second.id(), kept.id());
     cx.audit_decision(&invoice.id, &words);
     cx.evidence = Evidence::new(&words).ok();
@@ -105,8 +106,8 @@ pub(super) fn join_payments(
     for returned in account.book.lines.iter().filter(is_return) {
         // A late copy of the payment's success must look older than this return.
         let payment = invoice.provider_id_of(kept.id()).clone();
-        invoice.change().note_date(&payment, returned.at());
-        invoice.await_retry();
+        note_date(invoice.change(), &payment, returned.at());
+        await_retry(invoice);
     }
     change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
         let entry = second.id().clone();
@@ -126,35 +127,38 @@ pub(super) fn join_payments(
     Ok(())
 }
 
-impl Invoice {
-    /// Returns another payment that still has money, and may be this one under a second id.
-    pub(super) fn payment_that_may_be(&self, account: &Account, line: &Line) -> Option<Reference> {
-        let mut payments = account.received();
-        let other = payments.find(|other| self.may_be_one_payment(line, other))?;
-        Some(other.id().clone())
-    }
+/// Returns another payment that still has money, and may be this one under a second id.
+pub(super) fn payment_that_may_be(
+    invoice: &Invoice,
+    account: &Account,
+    line: &Line,
+) -> Option<Reference> {
+    let mut payments = account.received();
+    let other = payments.find(|other| may_be_one_payment(invoice, line, other))?;
+    Some(other.id().clone())
+}
 
-    /// Returns a payment that an own attempt has made, other than this entry.
-    pub(super) fn own_payment_beside(&self, entry: &Reference) -> Option<Reference> {
-        self.slot
-            .attempts()
-            .iter()
-            .filter(|attempt| attempt.own().is_some())
-            .filter_map(|attempt| self.payment_of_attempt(attempt.number))
-            .find(|payment| *payment != entry)
-            .cloned()
-    }
+/// Returns a payment that an own attempt has made, other than this entry.
+pub(super) fn own_payment_beside(invoice: &Invoice, entry: &Reference) -> Option<Reference> {
+    invoice
+        .slot
+        .attempts()
+        .iter()
+        .filter(|attempt| attempt.own().is_some())
+        .filter_map(|attempt| invoice.payment_of_attempt(attempt.number))
+        .find(|payment| *payment != entry)
+        .cloned()
+}
 
-    /// Whether two entries may be one payment under two ids: the amounts are equal, and they are not
-    /// known to be of different attempts.
-    fn may_be_one_payment(&self, one: &Line, other: &Line) -> bool {
-        let ids = [one, other].map(|line| self.provider_id_of(line.id()));
-        let attempts = ids.map(|id| self.attempt_of(id));
-        [one, other]
-            .iter()
-            .all(|line| *line.kind() == EntryKind::Payment)
-            && ids[0] != ids[1]
-            && one.amount == other.amount
-            && (attempts.contains(&None) || attempts[0] == attempts[1])
-    }
+/// Whether two entries may be one payment under two ids: the amounts are equal, and they are not
+/// known to be of different attempts.
+fn may_be_one_payment(invoice: &Invoice, one: &Line, other: &Line) -> bool {
+    let ids = [one, other].map(|line| invoice.provider_id_of(line.id()));
+    let attempts = ids.map(|id| attempt_of(invoice, id));
+    [one, other]
+        .iter()
+        .all(|line| *line.kind() == EntryKind::Payment)
+        && ids[0] != ids[1]
+        && one.amount == other.amount
+        && (attempts.contains(&None) || attempts[0] == attempts[1])
 }

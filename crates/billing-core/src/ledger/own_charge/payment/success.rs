@@ -2,9 +2,12 @@
 
 use super::life_cycle::record_status;
 use super::outcome::record_attempts_payment;
-use super::questions::{question_payment, settle_by_entry};
+use super::questions::{has_other_sum, question_payment, settle_by_entry};
 use super::second_ids::doubt_twin_of_returned;
-use super::tracked::{Order, Report, Source, succeeded};
+use super::tracked::{
+    Order, Report, Source, end_pending, entry_of, has_ended_before, holds_entry, is_unresolved,
+    note_date, order_of, succeeded, track_payment, unnamed_payment_of,
+};
 use crate::command::{Charged, OwnPayment, RecordEntry};
 use crate::currency::Currency;
 use crate::entry::EntryKind;
@@ -15,6 +18,7 @@ use crate::ledger::money::entries::{record_doubted_money_in, record_outcome};
 use crate::ledger::money::journal::{append_fact, posting_of};
 use crate::ledger::money::second_ids::asks_about_second_id;
 use crate::ledger::own_charge::additions::{doubt_with_guess, stored_doubt};
+use crate::ledger::own_charge::permission::unsent::has_former_payer;
 use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::payments::repeated_id;
@@ -39,7 +43,7 @@ pub(super) fn record_success(
         currency,
     };
     let doubt = doubt
-        .or_else(|| invoice.doubt_about_origin(&report))
+        .or_else(|| doubt_about_origin(invoice, &report))
         .map(|doubt| stored_doubt(cx, doubt));
     match attempt_with_this_outcome(cx, invoice, &report) {
         Some(number) => {
@@ -50,10 +54,10 @@ pub(super) fn record_success(
     }
     // A payment that has taken days is most likely a debit, which its bank can return.
     if was_pending && invoice.has_one_sum() {
-        let payment = invoice.entry_of(id);
+        let payment = entry_of(invoice, id);
         append_fact(cx, invoice, FactKind::Debit { payment });
     }
-    invoice.change().end_pending(id, report.at);
+    end_pending(invoice.change(), id, report.at);
     Ok(())
 }
 
@@ -66,10 +70,10 @@ fn attempt_with_this_outcome(
     report: &Report<'_>,
 ) -> Option<AttemptNumber> {
     let number = report.attempt?;
-    if !invoice.is_pending(report.payment) || invoice.is_unresolved(Some(number)) {
+    if !invoice.is_pending(report.payment) || is_unresolved(invoice, Some(number)) {
         return Some(number);
     }
-    if invoice.unnamed_payment_of(Some(number)).is_some() {
+    if unnamed_payment_of(invoice, Some(number)).is_some() {
         return None;
     }
     asks_about_second_id(cx, invoice, number).then_some(number)
@@ -83,7 +87,7 @@ fn record_unclaimed_payment(
     payment: &OwnPayment,
     doubt: Option<Doubt>,
 ) -> Result<(), Rejection> {
-    let (implied, is_guess) = invoice.amount_asked(report.attempt);
+    let (implied, is_guess) = amount_asked(invoice, report.attempt);
     let guess = (payment.amount.is_none() && is_guess).then_some(Doubt::OtherSum);
     let doubt = doubt_with_guess(cx, invoice, implied, guess, doubt);
     let mut record = RecordEntry::new(&invoice.id, report.payment, EntryKind::Payment);
@@ -92,14 +96,14 @@ fn record_unclaimed_payment(
     record.at = report.at;
     let mut posting = posting_of(cx, &record);
     // A payment from before billingd must not count in the month of its refund.
-    if report.is_implied && !invoice.has_had_own_attempt() && cx.has(Addition::LaterNews) {
+    if report.is_implied && !has_had_own_attempt(invoice) && cx.has(Addition::LaterNews) {
         posting.date = None;
     }
     record_doubted_money_in(cx, invoice, posting, None, doubt)?;
     // This payment may be the one that the attempt's holder has reported without an id, so that
     // 80 would count as 160.
     if cx.has(Addition::UnnamedPayments)
-        && let Some(unnamed) = invoice.unnamed_payment_of(report.attempt)
+        && let Some(unnamed) = unnamed_payment_of(invoice, report.attempt)
     {
         question_payment(cx, invoice, unnamed, Doubt::MayHaveOtherId);
     }
@@ -120,21 +124,21 @@ pub(super) fn repeat_success(
 ) -> Result<(), Rejection> {
     let id = report.payment;
     let charged = &Charged {
-        reference: invoice.entry_of(id),
+        reference: entry_of(invoice, id),
         amount,
         currency,
     };
     if !invoice.is_pending(id) {
         if report.at.is_some() {
-            invoice.change().note_date(id, report.at);
+            note_date(invoice.change(), id, report.at);
         }
-    } else if !invoice.has_ended_before(id) || invoice.order_of(&report) == Order::Later {
+    } else if !has_ended_before(invoice, id) || order_of(invoice, &report) == Order::Later {
         // After a failure or a return, an older success is one more late copy of the first.
-        invoice.change().end_pending(id, report.at);
+        end_pending(invoice.change(), id, report.at);
     }
     let is_first_entry = charged.reference == *report.payment;
     if let Some(number) = report.attempt
-        && invoice.is_unresolved(report.attempt)
+        && is_unresolved(invoice, report.attempt)
     {
         if is_first_entry {
             record_outcome(cx, invoice, ReportedAttempt::resolved(number), charged)?;
@@ -142,7 +146,7 @@ pub(super) fn repeat_success(
             settle_by_entry(cx, invoice, number, &charged.reference);
         }
     }
-    if is_first_entry && invoice.has_other_sum(&charged.reference, charged) {
+    if is_first_entry && has_other_sum(invoice, &charged.reference, charged) {
         question_payment(
             cx,
             invoice,
@@ -168,7 +172,7 @@ pub(super) fn record_success_after_loss(
     currency: Option<Currency>,
 ) -> Result<(), Rejection> {
     let id = report.payment;
-    let order = invoice.order_of(&report);
+    let order = order_of(invoice, &report);
     if !rule!(SuccessAfterReturnIsQuestion) {
         return Ok(());
     }
@@ -181,16 +185,18 @@ pub(super) fn record_success_after_loss(
     // The request of a newer attempt may have presented the payment again, for its own amount.
     let keyed = report
         .attempt
-        .filter(|_| invoice.is_unresolved(report.attempt))
+        .filter(|_| is_unresolved(invoice, report.attempt))
         .map(ReportedAttempt::resolved);
-    let has_part = invoice.entries_of(id).any(|entry| invoice.holds(&entry));
+    let has_part = invoice
+        .entries_of(id)
+        .any(|entry| holds_entry(invoice, &entry));
     let amount = match amount {
         // News names the whole payment, also if the bank has taken only a part.
         Some(stated) if has_part => Some(stated.min(lost)),
         None if keyed.is_none() => Some(lost),
         _ => amount,
     };
-    let repeats = invoice.change().track(id)?.repeats + 1;
+    let repeats = track_payment(invoice.change(), id)?.repeats + 1;
     let mut record = RecordEntry::new(&invoice.id, &repeated_id(id, repeats), EntryKind::Payment);
     record.amount = amount;
     record.currency = currency;
@@ -198,55 +204,50 @@ pub(super) fn record_success_after_loss(
     let doubt = (!is_sure).then_some(stored_doubt(cx, Doubt::SucceededAgain));
     record_doubted_money_in(cx, invoice, posting_of(cx, &record), keyed, doubt)?;
     let changed = invoice.change();
-    changed.track(id)?.repeats = repeats;
+    track_payment(changed, id)?.repeats = repeats;
     if is_sure {
-        changed.end_pending(id, report.at);
+        end_pending(changed, id, report.at);
     }
     Ok(())
 }
 
-impl Invoice {
-    /// Returns why the reported payment may not belong to this debt.
-    fn doubt_about_origin(&self, report: &Report<'_>) -> Option<Doubt> {
-        if report.is_foreign {
-            return Some(Doubt::ForeignReference);
-        }
-        self.has_former_payer(report.attempt)
-            .then_some(Doubt::FormerPayer)
+/// Returns why the reported payment may not belong to this debt.
+fn doubt_about_origin(invoice: &Invoice, report: &Report<'_>) -> Option<Doubt> {
+    if report.is_foreign {
+        return Some(Doubt::ForeignReference);
     }
+    has_former_payer(invoice, report.attempt).then_some(Doubt::FormerPayer)
+}
 
-    /// Returns the amount of a payment whose news names none, and whether that is a guess. It is the
-    /// amount of the payment's attempt, or else that of all attempts. None: the amount due, which is
-    /// a guess if other money or a credit note has lowered it. With versions, an attempt that a
-    /// restore has lost may have asked for another total.
-    fn amount_asked(&self, attempt: Option<AttemptNumber>) -> (Option<AmountMinor>, bool) {
-        let mut amounts = self
-            .slot
-            .attempts()
-            .iter()
-            .rev()
-            .filter(|own| own.own().is_some() && attempt.is_none_or(|number| own.number == number))
-            .filter_map(|own| self.amount_of_attempt(own));
-        let newest = amounts.next();
-        let total = self.submission.as_ref().map(|debt| debt.amount.get());
-        let due = self.balance().due;
-        let is_lowered = total.is_some_and(|total| total != due);
-        let has_versions = self.extension.version.is_some();
-        let is_guess = match newest {
-            Some(newest) if has_versions && attempt.is_none() && due > 0 && newest.get() != due => {
-                true
-            }
-            Some(newest) => amounts.any(|amount| amount != newest),
-            None => is_lowered || has_versions,
-        };
-        (newest, is_guess)
-    }
+/// Returns the amount of a payment whose news names none, and whether that is a guess. It is the
+/// amount of the payment's attempt, or else that of all attempts. None: the amount due, which is
+/// a guess if other money or a credit note has lowered it. With versions, an attempt that a
+/// restore has lost may have asked for another total.
+fn amount_asked(invoice: &Invoice, attempt: Option<AttemptNumber>) -> (Option<AmountMinor>, bool) {
+    let mut amounts = invoice
+        .slot
+        .attempts()
+        .iter()
+        .rev()
+        .filter(|own| own.own().is_some() && attempt.is_none_or(|number| own.number == number))
+        .filter_map(|own| invoice.amount_of_attempt(own));
+    let newest = amounts.next();
+    let total = invoice.submission.as_ref().map(|debt| debt.amount.get());
+    let due = invoice.balance().due;
+    let is_lowered = total.is_some_and(|total| total != due);
+    let has_versions = invoice.extension.version.is_some();
+    let is_guess = match newest {
+        Some(newest) if has_versions && attempt.is_none() && due > 0 && newest.get() != due => true,
+        Some(newest) => amounts.any(|amount| amount != newest),
+        None => is_lowered || has_versions,
+    };
+    (newest, is_guess)
+}
 
-    /// Whether a Begin has ever got a permission for the invoice.
-    fn has_had_own_attempt(&self) -> bool {
-        let mut attempts = self.slot.attempts().iter();
-        attempts.any(|attempt| attempt.own().is_some())
-    }
+/// Whether a Begin has ever got a permission for the invoice.
+fn has_had_own_attempt(invoice: &Invoice) -> bool {
+    let mut attempts = invoice.slot.attempts().iter();
+    attempts.any(|attempt| attempt.own().is_some())
 }
 
 /// Records the payment that news about its return or its refund has named first.

@@ -13,7 +13,7 @@ use crate::ids::{AccountId, ClusterTime, FencingToken, TtlMs, ValidForMs, WaitMs
 use crate::ledger::attempt::attempts::{check_not_paused, open_attempt, own_key, take_over};
 use crate::ledger::attempt::invoices::put_in_review;
 use crate::ledger::lease::holders::{held_by_other, lease_view};
-use crate::ledger::own_charge::state::{may_continue, own_refusal};
+use crate::ledger::own_charge::state::{give_to_application, may_continue, own_refusal};
 use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
@@ -33,7 +33,7 @@ pub(crate) fn answer_without_new_permission(
     invoice: &mut InvoiceHandle,
     begin: &Begin<'_>,
 ) -> Result<Option<Reply>, Rejection> {
-    if invoice.is_repeated_by(begin)
+    if is_repeated_by(invoice, begin)
         && let Some(permission) = own_permission(cx, invoice)
     {
         return Ok(Some(grant_begin(cx, invoice, begin, permission)));
@@ -149,7 +149,7 @@ pub(crate) fn permit(
         take_callers_terms(cx, invoice, begin);
     } else {
         open_attempt(cx, invoice, &charge, begin.amount)?;
-        invoice.give_to_application();
+        give_to_application(invoice);
         if cx.has(Addition::OwnPayments) {
             let extension = invoice.attempt_extension();
             *extension.sends_reference = begin.caller.sends_reference.then_some(());
@@ -209,23 +209,21 @@ fn keys_honoured(times: &OwnTimes) -> Option<ValidForMs> {
     }
 }
 
-impl Invoice {
-    /// Whether this request repeats the Begin that has got the newest permission.
-    fn is_repeated_by(&self, begin: &Begin<'_>) -> bool {
-        let Some(attempt) = self.unresolved_attempt() else {
-            return false;
+/// Whether this request repeats the Begin that has got the newest permission.
+fn is_repeated_by(invoice: &Invoice, begin: &Begin<'_>) -> bool {
+    let Some(attempt) = invoice.unresolved_attempt() else {
+        return false;
+    };
+    attempt.own().is_some_and(|own| {
+        let is_same_caller = match begin.lease {
+            OwnLease::New { holder, .. } => own.holders.last() == Some(holder),
+            OwnLease::Held(token) => *token == attempt.token,
         };
-        attempt.own().is_some_and(|own| {
-            let is_same_caller = match begin.lease {
-                OwnLease::New { holder, .. } => own.holders.last() == Some(holder),
-                OwnLease::Held(token) => *token == attempt.token,
-            };
-            begin.is_repeat
-                && begin.request == own.request
-                && is_same_caller
-                && self.amount_of_attempt(attempt) == Some(begin.amount)
-        })
-    }
+        begin.is_repeat
+            && begin.request == own.request
+            && is_same_caller
+            && invoice.amount_of_attempt(attempt) == Some(begin.amount)
+    })
 }
 
 /// Returns the pause or the outage of the caller's provider. An outage lets an open attempt

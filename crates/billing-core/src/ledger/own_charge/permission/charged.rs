@@ -9,49 +9,53 @@ use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::money::entries::record_money_in;
 use crate::ledger::money::journal::posting_of;
 use crate::ledger::own_charge::payment::life_cycle::record_status;
-use crate::ledger::own_charge::payment::outcome::record_attempts_payment;
-use crate::ledger::own_charge::payment::questions::claim_doubted_payment;
-use crate::ledger::own_charge::payment::tracked::{Report, Source, succeeded};
+use crate::ledger::own_charge::payment::outcome::{id_of, record_attempts_payment};
+use crate::ledger::own_charge::payment::questions::{
+    claim_doubted_payment, is_second_id_in_question,
+};
+use crate::ledger::own_charge::payment::tracked::{
+    Report, Source, attempt_of, entry_of, loss_of, succeeded,
+};
 use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::payments::usable_id;
 use crate::ledger::record::state::Invoice;
 use crate::rejection::Rejection;
 
-impl Invoice {
-    /// Returns the own attempt with this key, whether or not it has ended.
-    pub(super) fn own_attempt(&self, key: &IdempotencyKey) -> Result<&Attempt, Rejection> {
-        self.attempt(key.number)
-            .filter(|attempt| attempt.own().is_some())
-            .ok_or_else(|| Rejection::WrongKey {
-                invoice: self.id.clone(),
-                presented: key.clone(),
-            })
-    }
+/// Returns the own attempt with this key, whether or not it has ended.
+pub(super) fn own_attempt<'a>(
+    invoice: &'a Invoice,
+    key: &IdempotencyKey,
+) -> Result<&'a Attempt, Rejection> {
+    invoice
+        .attempt(key.number)
+        .filter(|attempt| attempt.own().is_some())
+        .ok_or_else(|| Rejection::WrongKey {
+            invoice: invoice.id.clone(),
+            presented: key.clone(),
+        })
+}
 
-    /// Builds the report of a Finish about this payment. Only the holder of the unresolved attempt
-    /// can take a payment from an earlier one, because its request may have presented it again.
-    pub(super) fn report_of<'a>(
-        &self,
-        finish: &FinishOwnCharge,
-        payment: &'a Reference,
-    ) -> Result<Report<'a>, Rejection> {
-        let attempt = self.own_attempt(&finish.key)?;
-        let is_holder = attempt.was_permitted_to(finish.token);
-        let earlier = self
-            .attempt_of(payment)
-            .filter(|_| !is_holder || !attempt.is_unresolved());
-        let source = if is_holder {
-            Source::Holder
-        } else {
-            Source::News
-        };
-        Ok(Report::new(
-            payment,
-            earlier.or(Some(attempt.number)),
-            source,
-        ))
-    }
+/// Builds the report of a Finish about this payment. Only the holder of the unresolved attempt
+/// can take a payment from an earlier one, because its request may have presented it again.
+pub(super) fn report_of<'a>(
+    invoice: &Invoice,
+    finish: &FinishOwnCharge,
+    payment: &'a Reference,
+) -> Result<Report<'a>, Rejection> {
+    let attempt = own_attempt(invoice, &finish.key)?;
+    let is_holder = attempt.was_permitted_to(finish.token);
+    let earlier = attempt_of(invoice, payment).filter(|_| !is_holder || !attempt.is_unresolved());
+    let source = if is_holder {
+        Source::Holder
+    } else {
+        Source::News
+    };
+    Ok(Report::new(
+        payment,
+        earlier.or(Some(attempt.number)),
+        source,
+    ))
 }
 
 /// Records that an own attempt has charged the customer.
@@ -72,9 +76,9 @@ pub(super) fn record_own_payment(
         claim_doubted_payment(cx, invoice, number, id);
     }
     if cx.has(Addition::OwnPayments)
-        && let Some(id) = invoice.id_of(number, payment)
-        && let Ok(report) = invoice.report_of(finish, &id)
-        && invoice.has_history(&report)
+        && let Some(id) = id_of(invoice, number, payment)
+        && let Ok(report) = report_of(invoice, finish, &id)
+        && has_history(invoice, &report)
     {
         return record_status(
             cx,
@@ -117,17 +121,15 @@ fn record_lost_payment(
     Ok(())
 }
 
-impl Invoice {
-    /// Whether the payment was pending, has failed or has lost money. A holder's word against a strike
-    /// does not count, because it opens the attempt again: see `reopen.rs`.
-    fn has_history(&self, report: &Report<'_>) -> bool {
-        let is_lost = self.loss_of(report.payment).is_some();
-        let is_against_strike = || {
-            let entry = self.entry_of(report.payment);
-            report.source == Source::Holder && self.account().book.is_void(&entry)
-        };
-        self.tracked(report.payment).is_some()
-            || (is_lost && !is_against_strike())
-            || self.is_second_id_in_question(report.payment)
-    }
+/// Whether the payment was pending, has failed or has lost money. A holder's word against a strike
+/// does not count, because it opens the attempt again: see `reopen.rs`.
+fn has_history(invoice: &Invoice, report: &Report<'_>) -> bool {
+    let is_lost = loss_of(invoice, report.payment).is_some();
+    let is_against_strike = || {
+        let entry = entry_of(invoice, report.payment);
+        report.source == Source::Holder && invoice.account().book.is_void(&entry)
+    };
+    invoice.tracked(report.payment).is_some()
+        || (is_lost && !is_against_strike())
+        || is_second_id_in_question(invoice, report.payment)
 }

@@ -6,7 +6,8 @@ use crate::command::StateDebt;
 use crate::debt::Owner;
 use crate::ids::{FencingToken, Priority};
 use crate::ledger::money::debts::state_debt;
-use crate::ledger::own_charge::state::{own_refusal, own_state};
+use crate::ledger::own_charge::invoice::versions::with_total;
+use crate::ledger::own_charge::state::{check_not_for_workers, own_refusal, own_state};
 use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::debt::submission_of;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -49,8 +50,8 @@ pub(crate) fn take_debt(
     invoice: &mut InvoiceHandle,
     begin: &Begin<'_>,
 ) -> Result<Option<Reply>, Rejection> {
-    invoice.check_not_for_workers()?;
-    match invoice.standing_of(begin) {
+    check_not_for_workers(invoice)?;
+    match standing_of(invoice, begin) {
         Standing::Current => {}
         Standing::New => {
             check_own_lease(cx, invoice, begin)?;
@@ -127,7 +128,7 @@ fn other_debt_state(
     }
     Ok(OwnChargeState::OtherDebt {
         why: invalid(field, bound),
-        state: Box::new(invoice.with_total(state)),
+        state: Box::new(with_total(invoice, state)),
     })
 }
 
@@ -168,33 +169,29 @@ pub(crate) enum Standing {
     Other(OwnDebt),
 }
 
-impl Invoice {
-    /// Compares a Begin with the recorded debt. Only an invoice of the application is corrected,
-    /// because another system may use the same id for another debt.
-    fn standing_of(&self, begin: &Begin<'_>) -> Standing {
-        let Some(recorded) = self.debt() else {
-            return Standing::New;
-        };
-        let highest = self.highest_version();
-        let expected = match (begin.caller.version, highest) {
-            (Some(version), Some(highest))
-                if version < highest && rule!(LowerVersionIsOutdated) =>
-            {
-                return Standing::Outdated(highest);
-            }
-            (Some(version), _) if Some(version) != highest => {
-                if self.has_own_charges() || begin.debt == recorded {
-                    return Standing::Higher;
-                }
-                recorded
-            }
-            (Some(_), _) => self.next_debt().cloned().unwrap_or(recorded),
-            (None, _) => recorded,
-        };
-        if begin.debt == expected {
-            Standing::Current
-        } else {
-            Standing::Other(expected)
+/// Compares a Begin with the recorded debt. Only an invoice of the application is corrected,
+/// because another system may use the same id for another debt.
+fn standing_of(invoice: &Invoice, begin: &Begin<'_>) -> Standing {
+    let Some(recorded) = invoice.debt() else {
+        return Standing::New;
+    };
+    let highest = invoice.highest_version();
+    let expected = match (begin.caller.version, highest) {
+        (Some(version), Some(highest)) if version < highest && rule!(LowerVersionIsOutdated) => {
+            return Standing::Outdated(highest);
         }
+        (Some(version), _) if Some(version) != highest => {
+            if invoice.has_own_charges() || begin.debt == recorded {
+                return Standing::Higher;
+            }
+            recorded
+        }
+        (Some(_), _) => invoice.next_debt().cloned().unwrap_or(recorded),
+        (None, _) => recorded,
+    };
+    if begin.debt == expected {
+        Standing::Current
+    } else {
+        Standing::Other(expected)
     }
 }

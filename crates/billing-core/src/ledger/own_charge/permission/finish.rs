@@ -2,7 +2,7 @@
 
 use billing_leases::{Attempt, Decline};
 
-use super::charged::record_own_payment;
+use super::charged::{own_attempt, record_own_payment, report_of};
 use super::refusals::use_up_request;
 use crate::audit::AuditEvent;
 use crate::command::{
@@ -21,6 +21,7 @@ use crate::ledger::own_charge::attempt_end::{
 };
 use crate::ledger::own_charge::payment::life_cycle::record_status;
 use crate::ledger::own_charge::payment::questions::question_payment;
+use crate::ledger::own_charge::payment::tracked::{entry_of, holds_entry};
 use crate::ledger::own_charge::state::own_reply;
 use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -43,18 +44,18 @@ pub(crate) fn finish_own_charge(
     has_ended: bool,
 ) -> Result<Reply, Rejection> {
     check_key(cx, &invoice.id, &finish.key)?;
-    invoice.check_not_begun_by_gate(&finish.key)?;
+    check_not_begun_by_gate(invoice, &finish.key)?;
     if !matches!(finish.outcome, OwnOutcome::Charged(_)) {
         invoice.check_exists()?;
     }
-    let is_late_copy = has_ended && invoice.is_late_copy_of_unknown(finish)?;
+    let is_late_copy = has_ended && is_late_copy_of_unknown(invoice, finish)?;
     if has_ended {
         note_function_ended(cx, invoice, finish.key.number, finish.token);
     }
     if !is_late_copy {
         record_unless_repeated(cx, invoice, finish)?;
     }
-    if invoice.is_leased_to_sender(finish) {
+    if is_leased_to_sender(invoice, finish) {
         end_lease_by_command(cx, invoice);
     }
     Ok(own_reply(cx, invoice))
@@ -102,8 +103,8 @@ fn record_own_outcome(
             let reason = Detail::new(&format!("the payment {payment} has failed")).ok();
             record_no_charge(cx, invoice, finish, code, reason, next)?;
             // News without a reference has said that this payment has succeeded.
-            let entry = invoice.entry_of(payment);
-            if invoice.holds(&entry) {
+            let entry = entry_of(invoice, payment);
+            if holds_entry(invoice, &entry) {
                 question_payment(cx, invoice, entry, Doubt::AlsoFailed);
             }
             Ok(())
@@ -122,7 +123,7 @@ fn record_own_outcome(
             evidence,
         } => record_look_up(cx, invoice, finish, stopped_holder, evidence),
         OwnOutcome::Pending(pending) => {
-            let report = invoice.report_of(finish, &pending.id)?;
+            let report = report_of(invoice, finish, &pending.id)?;
             let expected_in_ms = pending.expected_in_ms;
             record_status(
                 cx,
@@ -146,7 +147,7 @@ fn record_no_charge(
     next: NextAttempt,
 ) -> Result<(), Rejection> {
     let token = finish.token;
-    let attempt = invoice.attempt_of_holder(finish)?;
+    let attempt = attempt_of_holder(invoice, finish)?;
     if !attempt.is_unresolved() {
         // A look-up has found a payment, and the only holder denies it.
         if attempt.decline_is_final(Finality::SoleSend, token, false)
@@ -198,7 +199,7 @@ fn record_unknown(
     detail: Option<Detail>,
 ) -> Result<(), Rejection> {
     let number = finish.key.number;
-    let attempt = invoice.attempt_of_holder(finish)?;
+    let attempt = attempt_of_holder(invoice, finish)?;
     if matches!(
         attempt.state,
         AttemptState::Settled | AttemptState::Declined
@@ -224,7 +225,7 @@ fn record_look_up(
     stopped_holder: &Detail,
     evidence: &Evidence,
 ) -> Result<(), Rejection> {
-    let attempt = invoice.own_attempt(&finish.key)?;
+    let attempt = own_attempt(invoice, &finish.key)?;
     if !attempt.is_unresolved() {
         if cx.has(Addition::OwnPayments)
             && let Some(payment) = invoice.payment_of_attempt(attempt.number).cloned()
@@ -285,42 +286,43 @@ fn check_no_request_runs(cx: &Context, invoice: &Invoice) -> Result<u64, Rejecti
     Ok(attempt.in_flight_ms().div_ceil(1_000))
 }
 
-impl Invoice {
-    fn check_not_begun_by_gate(&self, key: &IdempotencyKey) -> Result<(), Rejection> {
-        let attempt = self.attempt(key.number);
-        if attempt.is_some_and(|attempt| attempt.terms.is_some() && attempt.own().is_none()) {
-            return Err(invalid("key", "one that Begin has returned"));
-        }
-        Ok(())
+fn check_not_begun_by_gate(invoice: &Invoice, key: &IdempotencyKey) -> Result<(), Rejection> {
+    let attempt = invoice.attempt(key.number);
+    if attempt.is_some_and(|attempt| attempt.terms.is_some() && attempt.own().is_none()) {
+        return Err(invalid("key", "one that Begin has returned"));
     }
+    Ok(())
+}
 
-    /// Whether a holder whose function has ended reports "unknown" once more. That copy must not
-    /// contradict the look-up that has followed the first report.
-    fn is_late_copy_of_unknown(&self, finish: &FinishOwnCharge) -> Result<bool, Rejection> {
-        if !matches!(finish.outcome, OwnOutcome::Unknown { .. }) {
-            return Ok(false);
-        }
-        Ok(self.attempt_of_holder(finish)?.is_running(finish.token) == Some(false))
+/// Whether a holder whose function has ended reports "unknown" once more. That copy must not
+/// contradict the look-up that has followed the first report.
+fn is_late_copy_of_unknown(invoice: &Invoice, finish: &FinishOwnCharge) -> Result<bool, Rejection> {
+    if !matches!(finish.outcome, OwnOutcome::Unknown { .. }) {
+        return Ok(false);
     }
+    Ok(attempt_of_holder(invoice, finish)?.is_running(finish.token) == Some(false))
+}
 
-    /// Whether the sender still has the lease under which it has got its permission.
-    fn is_leased_to_sender(&self, finish: &FinishOwnCharge) -> bool {
-        let attempt = self.attempt(finish.key.number);
-        attempt.is_some_and(|attempt| attempt.token == finish.token)
-            && self.is_leased()
-            && self.lease_token() == finish.token
-    }
+/// Whether the sender still has the lease under which it has got its permission.
+fn is_leased_to_sender(invoice: &Invoice, finish: &FinishOwnCharge) -> bool {
+    let attempt = invoice.attempt(finish.key.number);
+    attempt.is_some_and(|attempt| attempt.token == finish.token)
+        && invoice.is_leased()
+        && invoice.lease_token() == finish.token
+}
 
-    /// Like `own_attempt`, and refuses a token that cannot be one of its holders'.
-    fn attempt_of_holder(&self, finish: &FinishOwnCharge) -> Result<&Attempt, Rejection> {
-        let attempt = self.own_attempt(&finish.key)?;
-        if attempt.was_permitted_to(finish.token) {
-            Ok(attempt)
-        } else {
-            let bound = "that of the permission, with all of its digits. Without a permission, \
-                         report charged or not_charged";
-            Err(invalid("token", bound))
-        }
+/// Like `own_attempt`, and refuses a token that cannot be one of its holders'.
+fn attempt_of_holder<'a>(
+    invoice: &'a Invoice,
+    finish: &FinishOwnCharge,
+) -> Result<&'a Attempt, Rejection> {
+    let attempt = own_attempt(invoice, &finish.key)?;
+    if attempt.was_permitted_to(finish.token) {
+        Ok(attempt)
+    } else {
+        let bound = "that of the permission, with all of its digits. Without a permission, \
+                     report charged or not_charged";
+        Err(invalid("token", bound))
     }
 }
 

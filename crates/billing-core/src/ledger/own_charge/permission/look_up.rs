@@ -2,6 +2,7 @@
 
 use billing_leases::{Attempt, Proof};
 
+use super::charged::own_attempt;
 use super::request::Begin;
 use crate::audit::AuditEvent;
 use crate::command::{AnswerLookUp, LookUpAnswer, OwnCaller, PaymentStatus, ResolveByExport};
@@ -14,9 +15,11 @@ use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::lease::holders::held_by_other;
 use crate::ledger::own_charge::attempt_end::{end_by_person, end_own_attempt};
 use crate::ledger::own_charge::payment::life_cycle::record_status;
-use crate::ledger::own_charge::payment::outcome::record_attempts_payment;
+use crate::ledger::own_charge::payment::outcome::{id_of, record_attempts_payment};
 use crate::ledger::own_charge::payment::pending::keep_final_failure;
-use crate::ledger::own_charge::payment::tracked::{Report, Source, succeeded};
+use crate::ledger::own_charge::payment::tracked::{
+    Report, Source, attempt_of, entry_of, is_unresolved, succeeded,
+};
 use crate::ledger::own_charge::state::{may_continue, own_reply, update_own_review};
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -30,7 +33,7 @@ use crate::rule;
 /// Lets the attempt whose outcome is missing take the caller's look-up, and its time in flight
 /// if that is longer.
 pub(super) fn take_callers_terms(cx: &mut Context, invoice: &mut InvoiceHandle, begin: &Begin<'_>) {
-    let Some(attempt) = invoice.awaited_attempt() else {
+    let Some(attempt) = awaited_attempt(invoice) else {
         return;
     };
     let number = attempt.number;
@@ -46,7 +49,7 @@ pub(super) fn take_callers_terms(cx: &mut Context, invoice: &mut InvoiceHandle, 
     if brings_look_up && let Some(extension) = changed.slot.extension_mut(number) {
         *extension.has_look_up = Some(());
     }
-    if is_longer && changed.is_unresolved(Some(number)) {
+    if is_longer && is_unresolved(changed, Some(number)) {
         changed.slot.raise_in_flight(begin.times.in_flight);
     }
     // The proof of an ended attempt rests on its time, so its payment keeps the longer one.
@@ -70,10 +73,10 @@ pub(super) fn with_ticket(
         state,
         OwnChargeState::OutcomeUnknown { .. } | OwnChargeState::Pending { .. }
     );
-    match invoice.awaited_attempt() {
+    match awaited_attempt(invoice) {
         Some(attempt) if is_open && attempt.can_be_looked_up_by(caller) => OwnChargeState::LookUp {
             state: Box::new(state),
-            ticket: invoice.ticket(attempt, cx.scalars.now),
+            ticket: ticket_for(invoice, attempt, cx.scalars.now),
         },
         Some(_) | None => state,
     }
@@ -96,13 +99,13 @@ pub(crate) fn answer_look_up(
 ) -> Result<Reply, Rejection> {
     check_key(cx, &invoice.id, &found.key)?;
     invoice.check_exists()?;
-    let attempt = invoice.own_attempt(&found.key)?;
+    let attempt = own_attempt(invoice, &found.key)?;
     let counts = is_ticket_current(cx, invoice, attempt, found.ticket)
-        || invoice.is_new_payment(attempt, &found.answer);
+        || is_new_payment(invoice, attempt, &found.answer);
     if let LookUpAnswer::Failed { payment, failure } = &found.answer
         && !invoice.is_pending(payment)
     {
-        let report = invoice.report_of_look_up(found, payment);
+        let report = report_of_look_up(invoice, found, payment);
         keep_final_failure(cx, invoice, report, failure);
     }
     if counts {
@@ -118,8 +121,8 @@ fn is_ticket_current(
     attempt: &Attempt,
     ticket: LookUpTicket,
 ) -> bool {
-    let is_current =
-        invoice.ticket(attempt, ticket.asked_at) == ticket && ticket.asked_at <= cx.scalars.now;
+    let is_current = ticket_for(invoice, attempt, ticket.asked_at) == ticket
+        && ticket.asked_at <= cx.scalars.now;
     is_current || !rule!(AnswerCountsForItsState)
 }
 
@@ -132,11 +135,11 @@ fn record_answer(
     let asked_at = found.ticket.asked_at;
     match &found.answer {
         LookUpAnswer::Charged(payment) => {
-            let Some(id) = invoice.id_of(number, payment) else {
+            let Some(id) = id_of(invoice, number, payment) else {
                 let keyed = ReportedAttempt::resolved(number);
                 return record_attempts_payment(cx, invoice, keyed, payment, None, None);
             };
-            let report = invoice.report_of_look_up(found, &id);
+            let report = report_of_look_up(invoice, found, &id);
             record_status(
                 cx,
                 invoice,
@@ -145,7 +148,7 @@ fn record_answer(
             )
         }
         LookUpAnswer::Pending(pending) => {
-            let report = invoice.report_of_look_up(found, &pending.id);
+            let report = report_of_look_up(invoice, found, &pending.id);
             let expected_in_ms = pending.expected_in_ms;
             record_status(
                 cx,
@@ -156,12 +159,12 @@ fn record_answer(
         }
         LookUpAnswer::Failed { payment, failure } if invoice.is_pending(payment) => {
             // The search may show the payment of another attempt.
-            let attempt = invoice.attempt_of(payment);
+            let attempt = attempt_of(invoice, payment);
             let report = Report::new(payment, attempt, Source::LookUp(asked_at));
             record_status(cx, invoice, report, &PaymentStatus::Failed(failure.clone()))
         }
         LookUpAnswer::Failed { .. } | LookUpAnswer::NoPayment
-            if !invoice.is_unresolved(Some(number)) =>
+            if !is_unresolved(invoice, Some(number)) =>
         {
             Ok(())
         }
@@ -261,7 +264,7 @@ pub(crate) fn resolve_by_export(
 ) -> Result<Reply, Rejection> {
     check_key(cx, &invoice.id, &export.key)?;
     invoice.check_exists()?;
-    let attempt = invoice.own_attempt(&export.key)?;
+    let attempt = own_attempt(invoice, &export.key)?;
     if attempt.is_unresolved() {
         check_export_covers(cx, invoice, attempt, export)?;
         end_by_person(cx, invoice, &export.evidence);
@@ -304,47 +307,49 @@ pub(crate) fn in_flight_until_wall(cx: &Context, attempt: &Attempt) -> WallTime 
     WallTime(ahead.0.saturating_sub(until.ms_until(now))).max(attempt.in_flight_until_wall())
 }
 
-impl Invoice {
-    /// Whether the look-up has found a payment that the ledger does not know.
-    fn is_new_payment(&self, attempt: &Attempt, answer: &LookUpAnswer) -> bool {
-        match answer {
-            LookUpAnswer::Charged(payment) => match self.id_of(attempt.number, payment) {
-                Some(id) => !self.has_charge(&self.entry_of(&id)),
-                None => !attempt.has_had_payment(),
-            },
-            LookUpAnswer::Pending(pending) => self.tracked(&pending.id).is_none(),
-            LookUpAnswer::Failed { .. } | LookUpAnswer::NoPayment => false,
-        }
+/// Whether the look-up has found a payment that the ledger does not know.
+fn is_new_payment(invoice: &Invoice, attempt: &Attempt, answer: &LookUpAnswer) -> bool {
+    match answer {
+        LookUpAnswer::Charged(payment) => match id_of(invoice, attempt.number, payment) {
+            Some(id) => !invoice.has_charge(&entry_of(invoice, &id)),
+            None => !attempt.has_had_payment(),
+        },
+        LookUpAnswer::Pending(pending) => invoice.tracked(&pending.id).is_none(),
+        LookUpAnswer::Failed { .. } | LookUpAnswer::NoPayment => false,
     }
+}
 
-    /// Builds the report about a payment that a look-up has found. The payment stays with the
-    /// attempt that has named it before.
-    fn report_of_look_up<'a>(&self, found: &AnswerLookUp, payment: &'a Reference) -> Report<'a> {
-        let attempt = self.attempt_of(payment).or(Some(found.key.number));
-        Report::new(payment, attempt, Source::LookUp(found.ticket.asked_at))
-    }
+/// Builds the report about a payment that a look-up has found. The payment stays with the
+/// attempt that has named it before.
+fn report_of_look_up<'a>(
+    invoice: &Invoice,
+    found: &AnswerLookUp,
+    payment: &'a Reference,
+) -> Report<'a> {
+    let attempt = attempt_of(invoice, payment).or(Some(found.key.number));
+    Report::new(payment, attempt, Source::LookUp(found.ticket.asked_at))
+}
 
-    /// Returns the own attempt whose outcome is missing: the unresolved one, or that of a payment
-    /// which is pending again.
-    fn awaited_attempt(&self) -> Option<&Attempt> {
-        let of_pending = || self.attempt(self.awaited_payment()?.attempt?);
-        let attempt = self.unresolved_attempt().or_else(of_pending);
-        attempt.filter(|attempt| attempt.own().is_some())
-    }
+/// Returns the own attempt whose outcome is missing: the unresolved one, or that of a payment
+/// which is pending again.
+fn awaited_attempt(invoice: &Invoice) -> Option<&Attempt> {
+    let of_pending = || invoice.attempt(invoice.awaited_payment()?.attempt?);
+    let attempt = invoice.unresolved_attempt().or_else(of_pending);
+    attempt.filter(|attempt| attempt.own().is_some())
+}
 
-    /// Returns the ticket for a look-up of the attempt in its present state.
-    fn ticket(&self, attempt: &Attempt, asked_at: ClusterTime) -> LookUpTicket {
-        let holders = &attempt.extension.running_holders;
-        let state = (
-            &self.id,
-            attempt,
-            holders,
-            self.tracked_payments(),
-            asked_at,
-        );
-        LookUpTicket {
-            asked_at,
-            state: digest(Tag::Ticket, &state, &mut Vec::new()) as u64,
-        }
+/// Returns the ticket for a look-up of the attempt in its present state.
+fn ticket_for(invoice: &Invoice, attempt: &Attempt, asked_at: ClusterTime) -> LookUpTicket {
+    let holders = &attempt.extension.running_holders;
+    let state = (
+        &invoice.id,
+        attempt,
+        holders,
+        invoice.tracked_payments(),
+        asked_at,
+    );
+    LookUpTicket {
+        asked_at,
+        state: digest(Tag::Ticket, &state, &mut Vec::new()) as u64,
     }
 }

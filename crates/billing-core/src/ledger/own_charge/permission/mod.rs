@@ -13,4 +13,4 @@ pub(crate) mod finish;
 pub(crate) mod look_up;
 mod refusals;
 pub(crate) mod request;
-mod unsent;
+pub(super) mod unsent;

@@ -4,6 +4,8 @@
 use super::request::Begin;
 use crate::command::OwnLease;
 use crate::ids::RequestId;
+use crate::ledger::collection::case::standing_refusals;
+use crate::ledger::own_charge::invoice::versions::reply_with;
 use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::own_charge::{BeginRefusal, OwnChargeState, OwnPermission, RefusedBegins};
@@ -32,7 +34,7 @@ pub(super) fn note_answer_to_begin(
     // Another instance may hold the lease only to be refused too.
     let is_held = matches!(refusal, Some(OwnChargeState::Held { .. }));
     let cause = refusal.and_then(|state| lasting_cause(begin, state));
-    let before = invoice.refused_begins();
+    let before = standing_refusals(invoice);
     let refused = cause.map(|cause| RefusedBegins {
         cause,
         since: before.map_or(wall, |before| before.since.min(wall)),
@@ -114,7 +116,7 @@ pub(super) fn refuse_begin(
 ) -> Reply {
     use_up_request(cx, begin.request);
     note_answer_to_begin(cx, invoice, begin, Some(&state));
-    invoice.reply_with(state)
+    reply_with(invoice, state)
 }
 
 pub(super) fn grant_begin(

@@ -68,14 +68,13 @@ pub(super) fn look_up_unsent(
     true
 }
 
-impl Invoice {
-    /// Whether attempt `number` was for another customer or currency than the invoice has now.
-    /// Without a number: whether any attempt was.
-    pub(crate) fn has_former_payer(&self, number: Option<AttemptNumber>) -> bool {
-        self.slot
-            .attempts()
-            .iter()
-            .filter(|attempt| number.is_none_or(|number| attempt.number == number))
-            .any(|attempt| attempt.extension.has_former_payer.is_some())
-    }
+/// Whether attempt `number` was for another customer or currency than the invoice has now.
+/// Without a number: whether any attempt was.
+pub(crate) fn has_former_payer(invoice: &Invoice, number: Option<AttemptNumber>) -> bool {
+    invoice
+        .slot
+        .attempts()
+        .iter()
+        .filter(|attempt| number.is_none_or(|number| attempt.number == number))
+        .any(|attempt| attempt.extension.has_former_payer.is_some())
 }

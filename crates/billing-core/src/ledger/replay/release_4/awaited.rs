@@ -7,6 +7,7 @@
 //! operator must review an entry.
 
 use super::entries::{record_entry_v4, record_kind_v4};
+use super::follow_ups::{entries_mut_v4, open_gap_v4};
 use super::rebalance::change_money_v4;
 use crate::command::{HoldInvoice, RecordEntry};
 use crate::debt::Awaited;
@@ -43,7 +44,7 @@ pub(super) fn record_early_v4(
     check_entry(&ledger.cx, ledger.invoice(&record.invoice), record)?;
     ledger.on_invoice_or_new(&record.invoice, record, |cx, invoice, record| {
         let before = invoice.extension.awaited.clone();
-        invoice.change().await_debt_v4(awaited);
+        await_debt_v4(invoice.change(), awaited);
         if let Err(refused) = record_kind_v4(cx, invoice, record) {
             invoice.change().extension.awaited = before;
             return Err(refused);
@@ -51,7 +52,7 @@ pub(super) fn record_early_v4(
         let fits = before.is_none_or(|before| before.fits(awaited));
         change_money_v4(cx, invoice, MoneyChangeCauseV4::Other, |_, invoice| {
             let is_cancelled = invoice.is_given_up_v4();
-            let entries = invoice.change().entries_mut_v4().iter_mut();
+            let entries = entries_mut_v4(invoice.change()).iter_mut();
             for entry in entries.filter(|entry| entry.id == record.id && !is_cancelled) {
                 // A webhook may have reported the payment first, as an unexpected one.
                 entry.question = (!fits).then_some(Question::OtherDebt);
@@ -72,7 +73,7 @@ pub(super) fn hold_v4(
     postpone_invoice(cx, invoice, &hold.postpone)?;
     let changed = invoice.change();
     changed.extension.stop_reason = Some(hold.stop_reason);
-    changed.await_debt_v4(&hold.awaited);
+    await_debt_v4(changed, &hold.awaited);
     invoice.status_reply()
 }
 
@@ -107,39 +108,37 @@ pub(super) fn confirm_early_entry_v4(
     }
     change_money_v4(cx, invoice, MoneyChangeCauseV4::Answer, |_, invoice| {
         let changed = invoice.change();
-        for known in changed.entries_mut_v4().iter_mut() {
+        for known in entries_mut_v4(changed).iter_mut() {
             known.question.take_if(|_| known.id == entry.id);
         }
         if entry.own {
-            changed.open_gap_v4();
+            open_gap_v4(changed);
         }
     });
     Ok(())
 }
 
-impl Invoice {
-    /// Notes which owner and customer the debt is expected to have, unless it is stated already.
-    /// The first value of each stays.
-    pub(super) fn await_debt_v4(&mut self, awaited: &Awaited) {
-        if self.submission.is_none() {
-            let known = self.extension.awaited.get_or_insert_default();
-            known.owner = known.owner.or(awaited.owner);
-            if known.customer.is_none() {
-                known.customer.clone_from(&awaited.customer);
-                known
-                    .provider_customer
-                    .clone_from(&awaited.provider_customer);
-            }
+/// Notes which owner and customer the debt is expected to have, unless it is stated already.
+/// The first value of each stays.
+pub(super) fn await_debt_v4(invoice: &mut Invoice, awaited: &Awaited) {
+    if invoice.submission.is_none() {
+        let known = invoice.extension.awaited.get_or_insert_default();
+        known.owner = known.owner.or(awaited.owner);
+        if known.customer.is_none() {
+            known.customer.clone_from(&awaited.customer);
+            known
+                .provider_customer
+                .clone_from(&awaited.provider_customer);
         }
     }
+}
 
-    /// Ends the review of our payments above the debt, because the owner has repeated the debt on
-    /// purpose. An excess is then to be refunded.
-    pub(super) fn confirm_debt_v4(&mut self) {
-        for entry in self.entries_mut_v4() {
-            entry
-                .question
-                .take_if(|question| *question == Question::AboveDebt);
-        }
+/// Ends the review of our payments above the debt, because the owner has repeated the debt on
+/// purpose. An excess is then to be refunded.
+pub(super) fn confirm_debt_v4(invoice: &mut Invoice) {
+    for entry in entries_mut_v4(invoice) {
+        entry
+            .question
+            .take_if(|question| *question == Question::AboveDebt);
     }
 }

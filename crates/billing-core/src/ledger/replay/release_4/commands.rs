@@ -1,10 +1,12 @@
 //! The commands of releases 3 and 4 that cancel, requeue, request or settle an invoice, where they
 //! touch its money.
 
-use super::awaited::confirm_early_entry_v4;
+use super::awaited::{await_debt_v4, confirm_early_entry_v4};
 use super::debts::{apply_statement_v4, state_debt_v4};
-use super::entries::{accept_payments_v4, record_outcome_v4, record_transfer_v4};
-use super::rebalance::change_money_v4;
+use super::entries::{
+    accept_payments_v4, entry_v4, record_outcome_v4, record_transfer_v4, unstrike_v4,
+};
+use super::rebalance::{cancel_rest_v4, change_money_v4};
 use crate::audit::AuditEvent;
 use crate::command::{
     CancelDebt, Charged, MarkInvoicePaid, RecordEntry, RequestCharge, RequeueInvoice,
@@ -18,7 +20,10 @@ use crate::ledger::attempt::attempts::look_up_in_ms;
 use crate::ledger::attempt::invoices::{check_not_charged, review_if_unanswered};
 use crate::ledger::attempt::payments::{ReportedAttempt, close_object};
 use crate::ledger::lease::holders::{end_lease_by_command, held_by_other};
-use crate::ledger::money::older::status::MoneyChangeCauseV4;
+use crate::ledger::money::cancellation::needs_withdrawal;
+use crate::ledger::money::older::status::{
+    MoneyChangeCauseV4, count_disputes_in_question_v4, owe_again_v4,
+};
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::{InvoiceHandle, UNCHANGED};
 use crate::ledger::record::state::{Invoice, Phase};
@@ -47,7 +52,7 @@ pub(super) fn cancel_v4(
     }
     check_not_charged(invoice)?;
     let changed = invoice.change();
-    changed.cancel_rest_v4(debt.stop_reason, cx.wall_latest());
+    cancel_rest_v4(changed, debt.stop_reason, cx.wall_latest());
     changed.set_phase(Phase::Cancelled);
     close_object(cx, invoice);
     let what = AuditEvent::InvoiceCancelled {
@@ -97,7 +102,7 @@ pub(super) fn requeue_v4(
         }
     }
     let mut owed = Invoice::clone(invoice);
-    owed.owe_again_v4();
+    owe_again_v4(&mut owed);
     // Only a dispute can be marked for review here. The row's amount then decides.
     for entry in owed.extension.entries.iter_mut().flatten() {
         entry.loss_counted |= entry.question.take().is_some();
@@ -110,7 +115,7 @@ pub(super) fn requeue_v4(
     if is_answer && (is_settled || invoice.has_closed_row_v4()) {
         cx.append_audit(what, Some(&requeue.invoice), FencingToken::NONE, None);
         change_money_v4(cx, invoice, MoneyChangeCauseV4::Answer, |_, invoice| {
-            invoice.change().count_disputes_in_question_v4();
+            count_disputes_in_question_v4(invoice.change());
         });
         return invoice.status_reply();
     }
@@ -277,7 +282,7 @@ pub(super) fn withdraw_invoice_v4(
     withdraw: &CancelDebt,
 ) -> Result<Reply, Rejection> {
     let id = &withdraw.cancel.invoice;
-    if invoice.needs_withdrawal()? {
+    if needs_withdrawal(invoice)? {
         let number = invoice.change().slot.add_withdrawn(id, cx.lease_time())?;
         return request_withdrawal_v4(cx, invoice, withdraw, number);
     }
@@ -319,7 +324,7 @@ fn request_withdrawal_v4(
     let id = &withdraw.cancel.invoice;
     let now = cx.scalars.now;
     let changed = invoice.change();
-    changed.cancel_rest_v4(withdraw.stop_reason, cx.wall_latest());
+    cancel_rest_v4(changed, withdraw.stop_reason, cx.wall_latest());
     changed.phase = Phase::Ready;
     changed.end_waits(now);
     let what = AuditEvent::WithdrawalAsked {
@@ -356,13 +361,13 @@ pub(super) fn resolve_charged_v4(
     charged: &Charged,
 ) -> Result<Reply, Rejection> {
     let id = &resolve.invoice;
-    invoice.change().unstrike_v4(&charged.reference);
+    unstrike_v4(invoice.change(), &charged.reference);
     let confirmed = invoice.has_charge(&charged.reference);
     let what = AuditEvent::Resolved {
         verdict: resolve.verdict.clone(),
         evidence: resolve.evidence.clone(),
     };
-    let early = invoice.entry_v4(&charged.reference);
+    let early = entry_v4(invoice, &charged.reference);
     if let Some(entry) =
         early.filter(|entry| entry.question == Some(Question::OtherDebt) && !entry.struck)
     {
@@ -436,7 +441,7 @@ pub(super) fn cancel_debt_v4(ledger: &mut Ledger, debt: &CancelDebt) -> Result<R
     let id = &debt.cancel.invoice;
     if debt.even_if_unknown && ledger.invoice(id).is_none_or(Invoice::is_lease_only) {
         let any = Awaited::default();
-        ledger.with_invoice_or_new(id, |_, invoice| invoice.change().await_debt_v4(&any));
+        ledger.with_invoice_or_new(id, |_, invoice| await_debt_v4(invoice.change(), &any));
     }
     ledger.on_invoice(id, debt, |cx, invoice, debt| {
         // A worker's reason must not replace an operator's decision.

@@ -2,7 +2,8 @@
 //! to create the invoice with its customer, amount and currency, or to replace that version by a
 //! newer one. Each version is a *statement*. See docs/internals/debts.md.
 
-use super::awaited::admit_early_entries_v4;
+use super::awaited::{admit_early_entries_v4, confirm_debt_v4};
+use super::follow_ups::entries_mut_v4;
 use super::rebalance::{change_money_v4, withdraw_outdated_v4};
 use crate::audit::AuditEvent;
 use crate::command::{StateDebt, SubmitInvoice};
@@ -15,7 +16,7 @@ use crate::ledger::attempt::invoices::{
 };
 use crate::ledger::attempt::payments::close_object;
 use crate::ledger::lease::holders::held_by_other;
-use crate::ledger::money::debts::check_no_running_payment;
+use crate::ledger::money::debts::{check_no_running_payment, check_owner};
 use crate::ledger::money::older::status::MoneyChangeCauseV4;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::{InvoiceHandle, UNCHANGED};
@@ -56,7 +57,7 @@ pub(super) fn state_debt_v4(ledger: &mut Ledger, debt: &StateDebt) -> Result<Rep
             .any(|entry| entry.question == Some(Question::AboveDebt));
         if is_asked && invoice.stated().is_some_and(|stated| debt.replaces(stated)) {
             change_money_v4(cx, invoice, MoneyChangeCauseV4::Other, |_, invoice| {
-                invoice.change().confirm_debt_v4()
+                confirm_debt_v4(invoice.change())
             });
         }
         if debt.owner == Owner::Api && !invoice.is_settled() {
@@ -99,9 +100,9 @@ pub(super) fn apply_statement_v4(
         cx.effects.newly_due.push(invoice.id.clone());
         return Ok(store_submission(cx, invoice, submit));
     };
-    invoice.check_owner(debt.owner)?;
+    check_owner(invoice, debt.owner)?;
     let is_free =
-        invoice.is_untouched_v4() && stated.owner != Owner::Api && debt.owner != Owner::Api;
+        is_untouched_v4(invoice) && stated.owner != Owner::Api && debt.owner != Owner::Api;
     let may_correct = debt.replaces(stated) || is_free;
     // The same id for another customer is often a mistake: two systems use the same numbers.
     let has_payer =
@@ -115,7 +116,7 @@ pub(super) fn apply_statement_v4(
     }
     let before = known.clone();
     if before.customer != submit.customer {
-        let former = invoice.former_payers_after_v4(&submit.customer)?;
+        let former = former_payers_after_v4(invoice, &submit.customer)?;
         invoice.change().extension.former_payers = Some(former);
     }
     cx.effects.newly_due.push(invoice.id.clone());
@@ -129,7 +130,7 @@ pub(super) fn apply_statement_v4(
         has_due_date: submit.due_at.map(|_| true).or(stated.has_due_date),
         ..stated
     });
-    if invoice.is_untouched_v4() {
+    if is_untouched_v4(invoice) {
         return Ok(store_submission(cx, invoice, &submit));
     }
     correct_late_v4(cx, invoice, &before, &submit);
@@ -165,7 +166,7 @@ fn check_correctable_v4(
         check_not_charged(invoice)?;
     }
     let is_cancelled = invoice.phase == Phase::Cancelled || invoice.is_given_up_v4();
-    if is_cancelled && (debt.owner == Owner::Api || !invoice.is_untouched_v4()) {
+    if is_cancelled && (debt.owner == Owner::Api || !is_untouched_v4(invoice)) {
         return Err(Rejection::WrongStatus {
             invoice: invoice.id.clone(),
             status: invoice.status(),
@@ -202,7 +203,7 @@ fn correct_late_v4(
     // A waiting request ends, because a call that has asked for 80 must not get a charge of 85.
     end_request(cx, invoice);
     change_money_v4(cx, invoice, MoneyChangeCauseV4::Other, |cx, invoice| {
-        invoice.change().pin_amounts_v4(before.amount);
+        pin_amounts_v4(invoice.change(), before.amount);
         invoice.change().extension.decision = None;
         if invoice.phase == Phase::Paid && invoice.entries_v4().iter().any(|entry| entry.own) {
             // `narrow_gap_v4` lowers it to the part that no entry covers.
@@ -261,41 +262,47 @@ fn forget_amount_refusals_v4(cx: &mut Context, invoice: &mut InvoiceHandle, is_l
     }
 }
 
-impl Invoice {
-    /// Returns the invoice's former customers as they will be once `next` is its customer. Refuses
-    /// the change if there would be too many, because the ledger must not forget one.
-    ///
-    /// For example, Ana's debt of 80 goes to Ben, and Ana then pays it in the shop. A worker must
-    /// find her payment before it charges Ben.
-    fn former_payers_after_v4(&self, next: &CustomerId) -> Result<Vec<FormerPayer>, Rejection> {
-        let mut former = self.extension.former_payers.clone().unwrap_or_default();
-        former.retain(|payer| payer.customer != *next);
-        if former.len() >= FORMER_PAYERS_MAX {
-            return Err(invalid(
-                "customer_id",
-                "a former payer: this invoice has had too many",
-            ));
-        }
-        if let (Some(submission), Some(owner)) = (&self.submission, self.owner()) {
-            let customer = submission.customer.clone();
-            former.push(FormerPayer { customer, owner });
-        }
-        Ok(former)
+/// Returns the invoice's former customers as they will be once `next` is its customer. Refuses
+/// the change if there would be too many, because the ledger must not forget one.
+///
+/// For example, Ana's debt of 80 goes to Ben, and Ana then pays it in the shop. A worker must
+/// find her payment before it charges Ben.
+fn former_payers_after_v4(
+    invoice: &Invoice,
+    next: &CustomerId,
+) -> Result<Vec<FormerPayer>, Rejection> {
+    let mut former = invoice.extension.former_payers.clone().unwrap_or_default();
+    former.retain(|payer| payer.customer != *next);
+    if former.len() >= FORMER_PAYERS_MAX {
+        return Err(invalid(
+            "customer_id",
+            "a former payer: this invoice has had too many",
+        ));
     }
-
-    /// Whether the invoice has never had an attempt, and has no entry and no charge request.
-    pub(super) fn is_untouched_v4(&self) -> bool {
-        self.slot.number_last() == 0 && !self.has_entries_v4() && self.extension.order.is_none()
+    if let (Some(submission), Some(owner)) = (&invoice.submission, invoice.owner()) {
+        let customer = submission.customer.clone();
+        former.push(FormerPayer { customer, owner });
     }
+    Ok(former)
+}
 
-    /// Writes `amount` into the attempts and entries that have none, and so stand for the invoice's
-    /// amount. A payment of 80 must stay 80 when the debt becomes 85.
-    fn pin_amounts_v4(&mut self, amount: AmountMinor) {
-        for extension in self.slot.extensions_mut(|attempt| attempt.terms.is_some()) {
-            extension.amount.get_or_insert(amount);
-        }
-        for entry in self.entries_mut_v4() {
-            entry.amount.get_or_insert(amount);
-        }
+/// Whether the invoice has never had an attempt, and has no entry and no charge request.
+pub(super) fn is_untouched_v4(invoice: &Invoice) -> bool {
+    invoice.slot.number_last() == 0
+        && !invoice.has_entries_v4()
+        && invoice.extension.order.is_none()
+}
+
+/// Writes `amount` into the attempts and entries that have none, and so stand for the invoice's
+/// amount. A payment of 80 must stay 80 when the debt becomes 85.
+fn pin_amounts_v4(invoice: &mut Invoice, amount: AmountMinor) {
+    for extension in invoice
+        .slot
+        .extensions_mut(|attempt| attempt.terms.is_some())
+    {
+        extension.amount.get_or_insert(amount);
+    }
+    for entry in entries_mut_v4(invoice) {
+        entry.amount.get_or_insert(amount);
     }
 }

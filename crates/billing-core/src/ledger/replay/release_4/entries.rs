@@ -1,18 +1,20 @@
 //! Records and strikes the entries of a balance. Money that has moved is always recorded, and an id
 //! that is known changes nothing.
 
-use super::follow_ups::note_money_in_v4;
-use super::rebalance::change_money_v4;
+use super::follow_ups::{entries_mut_v4, is_above_debt_v4, note_money_in_v4};
+use super::rebalance::{assign_refunds_v4, change_money_v4};
 use crate::audit::AuditEvent;
 use crate::command::{Charged, RecordEntry, StrikePayment};
 use crate::entry::EntryKind;
 use crate::ids::{AmountMinor, AttemptNumber, Detail, Evidence, FencingToken, Reference};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::invoices::{check_not_charged, put_in_review};
-use crate::ledger::attempt::payments::ReportedAttempt;
+use crate::ledger::attempt::payments::{
+    ReportedAttempt, attempt_paid_by, is_held_by, strike_charge,
+};
 use crate::ledger::lease::holders::end_lease_by_command;
 use crate::ledger::money::entries::check_entry;
-use crate::ledger::money::older::status::MoneyChangeCauseV4;
+use crate::ledger::money::older::status::{MoneyChangeCauseV4, owe_again_v4};
 use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::older::balance::BalanceSums;
@@ -24,107 +26,107 @@ use crate::rejection::{Bound, Rejection, invalid};
 use crate::reply::{AttemptState, Reply, ReviewReason};
 use crate::rule;
 
-impl Invoice {
-    pub(super) fn entry_v4(&self, id: &Reference) -> Option<Entry> {
-        self.entries_v4()
-            .iter()
-            .find(|entry| entry.id == *id)
-            .cloned()
-    }
+pub(super) fn entry_v4(invoice: &Invoice, id: &Reference) -> Option<Entry> {
+    invoice
+        .entries_v4()
+        .iter()
+        .find(|entry| entry.id == *id)
+        .cloned()
+}
 
-    /// A struck entry makes room for a new one.
-    pub(super) fn check_entry_limit_v4(&self) -> Result<(), Rejection> {
-        let standing = self
-            .entries_v4()
-            .iter()
-            .filter(|entry| !entry.struck)
-            .count();
-        Bound::ChargesPerInvoice.check(standing, ENTRIES_MAX)
-    }
+/// A struck entry makes room for a new one.
+pub(super) fn check_entry_limit_v4(invoice: &Invoice) -> Result<(), Rejection> {
+    let standing = invoice
+        .entries_v4()
+        .iter()
+        .filter(|entry| !entry.struck)
+        .count();
+    Bound::ChargesPerInvoice.check(standing, ENTRIES_MAX)
+}
 
-    fn push_entry_v4(&mut self, entry: Entry) {
-        let entries = self.entries_mut_v4();
-        if entries.len() >= ENTRIES_MAX
-            && let Some(oldest) = entries.iter().position(|entry| entry.struck)
-        {
-            entries.remove(oldest);
-        }
-        entries.reserve_exact(1);
-        entries.push(entry);
+fn push_entry_v4(invoice: &mut Invoice, entry: Entry) {
+    let entries = entries_mut_v4(invoice);
+    if entries.len() >= ENTRIES_MAX
+        && let Some(oldest) = entries.iter().position(|entry| entry.struck)
+    {
+        entries.remove(oldest);
     }
+    entries.reserve_exact(1);
+    entries.push(entry);
+}
 
-    /// Whether the row's amount may count this payment of another program without saying so.
-    fn may_be_counted_v4(&self, entry: &Entry) -> bool {
-        let Some(row) = self.extension.row.as_deref() else {
-            return false;
-        };
-        let is_remainder = row.remainder || row.open.is_some();
-        let is_part = self.amount_of_v4(entry) < self.balance_v4().due;
-        // A row of 20 may be what a deposit of 60 has left.
-        let is_above = Some(self.amount_of_v4(entry)) > self.row_open().map(AmountMinor::get);
-        !self.is_counted_v4(&entry.id)
-            && (is_part || is_remainder || (is_above && !self.is_of_release_3()))
-            && rule!(UncountedPaymentReviewed)
+/// Whether the row's amount may count this payment of another program without saying so.
+fn may_be_counted_v4(invoice: &Invoice, entry: &Entry) -> bool {
+    let Some(row) = invoice.extension.row.as_deref() else {
+        return false;
+    };
+    let is_remainder = row.remainder || row.open.is_some();
+    let is_part = invoice.amount_of_v4(entry) < invoice.balance_v4().due;
+    // A row of 20 may be what a deposit of 60 has left.
+    let is_above = Some(invoice.amount_of_v4(entry)) > invoice.row_open().map(AmountMinor::get);
+    !invoice.is_counted_v4(&entry.id)
+        && (is_part || is_remainder || (is_above && !invoice.is_of_release_3()))
+        && rule!(UncountedPaymentReviewed)
+}
+
+/// The amount of an entry that names none: the amount due, or else the gap.
+fn rest_v4(invoice: &Invoice) -> u64 {
+    let balance = invoice.balance_v4();
+    if balance.due > 0 {
+        balance.due
+    } else {
+        balance.gap
     }
+}
 
-    /// The amount of an entry that names none: the amount due, or else the gap.
-    fn rest_v4(&self) -> u64 {
-        let balance = self.balance_v4();
-        if balance.due > 0 {
-            balance.due
-        } else {
-            balance.gap
-        }
+fn end_entry_questions_v4(invoice: &mut Invoice) {
+    for entry in entries_mut_v4(invoice) {
+        entry.question = None;
     }
+}
 
-    fn end_entry_questions_v4(&mut self) {
-        for entry in self.entries_mut_v4() {
-            entry.question = None;
-        }
-    }
-
-    /// `made_by`: the attempt that has made the payment, if the ledger expected it.
-    fn question_about_v4(
-        &self,
-        entry: &Entry,
-        keyed: Option<ReportedAttempt>,
-        made_by: Option<AttemptNumber>,
-    ) -> Option<Question> {
-        let Some(submission) = &self.submission else {
-            return (!self.awaits_debt() || self.is_given_up_v4())
-                .then_some(Question::NotSubmitted);
-        };
-        let as_outcome = keyed.is_some_and(|keyed| keyed.as_outcome);
-        let is_outcome = as_outcome || (made_by.is_some() && self.is_held_by(keyed));
-        let last = self
-            .slot
-            .attempts()
-            .iter()
-            .rfind(|attempt| attempt.terms.is_some());
-        let by_object = last
-            .filter(|_| self.is_object(&entry.id))
-            .map(|attempt| attempt.number);
-        let attempt = made_by.or(by_object).or(keyed.map(|keyed| keyed.number));
-        let asked = attempt.and_then(|number| self.attempt(number)?.extension.amount);
-        let is_as_asked = self.amount_of_v4(entry) == asked.unwrap_or(submission.amount).get();
-        let awaits_operator =
-            matches!(self.phase, Phase::Review(_)) && self.unresolved_attempt().is_none();
-        let is_expected = made_by.is_some() || awaits_operator || self.is_object(&entry.id);
-        if entry
-            .currency
-            .is_some_and(|currency| currency != submission.currency)
-            || (is_outcome && !is_as_asked)
-        {
-            Some(Question::OtherSum)
-        } else if as_outcome && !is_expected && self.charges.is_empty() && !self.is_given_up_v4() {
-            Some(Question::AttemptNotOpen)
-        } else if (!is_as_asked || !(is_expected || as_outcome)) && self.is_above_debt_v4(entry) {
-            Some(Question::AboveDebt)
-        } else if entry.own {
-            (!is_as_asked).then_some(Question::Short)
-        } else {
-            self.may_be_counted_v4(entry).then_some(Question::Uncounted)
-        }
+/// `made_by`: the attempt that has made the payment, if the ledger expected it.
+fn question_about_v4(
+    invoice: &Invoice,
+    entry: &Entry,
+    keyed: Option<ReportedAttempt>,
+    made_by: Option<AttemptNumber>,
+) -> Option<Question> {
+    let Some(submission) = &invoice.submission else {
+        return (!invoice.awaits_debt() || invoice.is_given_up_v4())
+            .then_some(Question::NotSubmitted);
+    };
+    let as_outcome = keyed.is_some_and(|keyed| keyed.as_outcome);
+    let is_outcome = as_outcome || (made_by.is_some() && is_held_by(invoice, keyed));
+    let last = invoice
+        .slot
+        .attempts()
+        .iter()
+        .rfind(|attempt| attempt.terms.is_some());
+    let by_object = last
+        .filter(|_| invoice.is_object(&entry.id))
+        .map(|attempt| attempt.number);
+    let attempt = made_by.or(by_object).or(keyed.map(|keyed| keyed.number));
+    let asked = attempt.and_then(|number| invoice.attempt(number)?.extension.amount);
+    let is_as_asked = invoice.amount_of_v4(entry) == asked.unwrap_or(submission.amount).get();
+    let awaits_operator =
+        matches!(invoice.phase, Phase::Review(_)) && invoice.unresolved_attempt().is_none();
+    let is_expected = made_by.is_some() || awaits_operator || invoice.is_object(&entry.id);
+    if entry
+        .currency
+        .is_some_and(|currency| currency != submission.currency)
+        || (is_outcome && !is_as_asked)
+    {
+        Some(Question::OtherSum)
+    } else if as_outcome && !is_expected && invoice.charges.is_empty() && !invoice.is_given_up_v4()
+    {
+        Some(Question::AttemptNotOpen)
+    } else if (!is_as_asked || !(is_expected || as_outcome)) && is_above_debt_v4(invoice, entry) {
+        Some(Question::AboveDebt)
+    } else if entry.own {
+        (!is_as_asked).then_some(Question::Short)
+    } else {
+        may_be_counted_v4(invoice, entry).then_some(Question::Uncounted)
     }
 }
 
@@ -213,11 +215,11 @@ fn record_money_in_v4(
     mut entry: Entry,
     keyed: Option<ReportedAttempt>,
 ) -> Result<Reply, Rejection> {
-    let made_by = invoice.attempt_paid_by(&entry.id, keyed);
-    if invoice.has_charge(&entry.id) || invoice.entry_v4(&entry.id).is_some() {
+    let made_by = attempt_paid_by(invoice, &entry.id, keyed);
+    if invoice.has_charge(&entry.id) || entry_v4(invoice, &entry.id).is_some() {
         return repeat_money_in_v4(cx, invoice, &entry.id, keyed, made_by);
     }
-    invoice.check_entry_limit_v4()?;
+    check_entry_limit_v4(invoice)?;
     let unresolved = invoice.unresolved_attempt().map(|attempt| attempt.number);
     let ended = keyed
         .map(|keyed| keyed.number)
@@ -234,7 +236,7 @@ fn record_money_in_v4(
     entry.amount = entry.amount.or_else(|| match (attempt, keyed) {
         (Some(attempt), _) => attempt.extension.amount,
         (None, Some(_)) => None,
-        (None, None) => AmountMinor::new(invoice.rest_v4()).ok(),
+        (None, None) => AmountMinor::new(rest_v4(invoice)).ok(),
     });
     if cx.has(Addition::StoredOwners)
         && let Some(owner) = invoice.owner()
@@ -242,9 +244,7 @@ fn record_money_in_v4(
         // Today's rules apply to a record of an earlier release too.
         invoice.adopt(owner);
     }
-    entry.question = invoice
-        .question_about_v4(&entry, keyed, made_by)
-        .filter(|_| !is_the_rest);
+    entry.question = question_about_v4(invoice, &entry, keyed, made_by).filter(|_| !is_the_rest);
     let cause = match entry.question {
         Some(Question::Uncounted | Question::Short | Question::AboveDebt) | None => {
             MoneyChangeCauseV4::Payment
@@ -252,7 +252,7 @@ fn record_money_in_v4(
         Some(_) => MoneyChangeCauseV4::Contradiction,
     };
     let token = keyed.map_or(FencingToken::NONE, |keyed| keyed.token);
-    let ends_lease = made_by.is_some() && invoice.is_held_by(keyed);
+    let ends_lease = made_by.is_some() && is_held_by(invoice, keyed);
     change_money_v4(cx, invoice, cause, |cx, invoice| {
         let reference = entry.id.clone();
         let changed = invoice.change();
@@ -288,7 +288,7 @@ fn record_money_in_v4(
         if entry.own {
             invoice.change().end_hold();
         }
-        invoice.change().push_entry_v4(entry);
+        push_entry_v4(invoice.change(), entry);
     });
     if ends_lease {
         end_lease_by_command(cx, invoice);
@@ -304,7 +304,7 @@ fn repeat_money_in_v4(
     keyed: Option<ReportedAttempt>,
     made_by: Option<AttemptNumber>,
 ) -> Result<Reply, Rejection> {
-    let by_holder = invoice.is_held_by(keyed);
+    let by_holder = is_held_by(invoice, keyed);
     if invoice.struck(id) {
         // The provider shows as the attempt's result what an operator has struck.
         if by_holder && (made_by.is_some() || keyed.is_some_and(|keyed| keyed.as_outcome)) {
@@ -314,17 +314,14 @@ fn repeat_money_in_v4(
         && invoice
             .attempt(number)
             .is_some_and(|attempt| attempt.state != AttemptState::Open)
-        && invoice
-            .entry_v4(id)
-            .is_some_and(|entry| entry.kind.is_money_in() && !entry.own)
+        && entry_v4(invoice, id).is_some_and(|entry| entry.kind.is_money_in() && !entry.own)
     {
         // It was recorded without its key, and that has withdrawn its own attempt.
         change_money_v4(cx, invoice, MoneyChangeCauseV4::Other, |cx, invoice| {
             let changed = invoice.change();
             changed.slot.settle(number, id);
             changed.end_waits(cx.scalars.now);
-            for entry in changed
-                .entries_mut_v4()
+            for entry in entries_mut_v4(changed)
                 .iter_mut()
                 .filter(|entry| entry.id == *id)
             {
@@ -377,7 +374,7 @@ fn check_by_hand_v4(invoice: &Invoice, record: &RecordEntry) -> Result<bool, Rej
         }
         Some(_) | None => {}
     }
-    let known = invoice.entry_v4(&record.id);
+    let known = entry_v4(invoice, &record.id);
     if invoice.struck(&record.id) || known.as_ref().is_some_and(|known| known.struck) {
         // Only the word that the invoice is paid brings a struck payment back.
         let is_paid = record.kind == EntryKind::Transfer && record.amount.is_none();
@@ -425,18 +422,18 @@ pub(super) fn record_transfer_v4(
         return record_money_in_v4(cx, invoice, entry, None);
     }
     let mut paid = Invoice::clone(invoice);
-    paid.entries_mut_v4();
-    paid.owe_again_v4();
-    paid.unstrike_v4(&record.id);
-    paid.end_entry_questions_v4();
-    if paid.rest_v4() == 0 && !paid.awaits_debt() {
+    entries_mut_v4(&mut paid);
+    owe_again_v4(&mut paid);
+    unstrike_v4(&mut paid, &record.id);
+    end_entry_questions_v4(&mut paid);
+    if rest_v4(&paid) == 0 && !paid.awaits_debt() {
         check_not_charged(invoice)?;
         return Err(invalid(
             "amount_minor",
             "set: nothing is due on this invoice",
         ));
     }
-    paid.check_entry_limit_v4()?;
+    check_entry_limit_v4(&paid)?;
     paid.next_number()?;
     *invoice.change() = paid;
     record_money_in_v4(cx, invoice, entry, None)
@@ -456,14 +453,14 @@ fn record_credit_note_v4(
     }
     let balance = invoice.balance_v4();
     let due = balance.due + balance.gap;
-    let amount = record.amount.or(AmountMinor::new(invoice.rest_v4()).ok());
+    let amount = record.amount.or(AmountMinor::new(rest_v4(invoice)).ok());
     if amount.is_none_or(|amount| amount.get() > due) && !invoice.awaits_debt() {
         return Err(invalid(
             "amount_minor",
             format!("at most {due}, which is due"),
         ));
     }
-    invoice.check_entry_limit_v4()?;
+    check_entry_limit_v4(invoice)?;
     let entry = new_entry_v4(cx, record, amount);
     change_money_v4(cx, invoice, MoneyChangeCauseV4::Other, |cx, invoice| {
         audit_entry_v4(cx, invoice, &entry);
@@ -471,7 +468,7 @@ fn record_credit_note_v4(
         if let Some(Decision::Accepted { owed }) = &mut changed.extension.decision {
             *owed -= amount.map_or(0, AmountMinor::get);
         }
-        changed.push_entry_v4(entry);
+        push_entry_v4(changed, entry);
     });
     invoice.status_reply()
 }
@@ -485,7 +482,7 @@ fn record_loss_v4(
     is_old: bool,
 ) -> Result<Reply, Rejection> {
     let id = record.kind.payment();
-    let payment = id.and_then(|id| invoice.entry_v4(id));
+    let payment = id.and_then(|id| entry_v4(invoice, id));
     let Some(payment) = payment.filter(|payment| payment.kind.is_money_in()) else {
         return if id.is_some_and(|id| invoice.struck(id)) {
             invoice.status_reply()
@@ -493,7 +490,7 @@ fn record_loss_v4(
             Err(invalid("payment_id", "that of a recorded payment"))
         };
     };
-    match invoice.entry_v4(&record.id) {
+    match entry_v4(invoice, &record.id) {
         Some(known) if known.kind == record.kind => return invoice.status_reply(),
         Some(known) => {
             return Err(invalid(
@@ -526,7 +523,7 @@ fn record_loss_v4(
     let Ok(amount) = AmountMinor::new(amount) else {
         return invoice.status_reply();
     };
-    invoice.check_entry_limit_v4()?;
+    check_entry_limit_v4(invoice)?;
     let mut entry = new_entry_v4(cx, record, Some(amount));
     entry.currency = payment.currency;
     entry.test = payment.test;
@@ -543,7 +540,7 @@ fn record_loss_v4(
     }
     change_money_v4(cx, invoice, MoneyChangeCauseV4::Other, |cx, invoice| {
         audit_entry_v4(cx, invoice, &entry);
-        invoice.change().push_entry_v4(entry);
+        push_entry_v4(invoice.change(), entry);
         if !is_dispute || payment.struck {
             return;
         }
@@ -572,7 +569,7 @@ pub(super) fn strike_entry_v4(
     invoice: &mut InvoiceHandle,
     strike: &StrikePayment,
 ) -> Result<Reply, Rejection> {
-    match invoice.entry_v4(&strike.reference) {
+    match entry_v4(invoice, &strike.reference) {
         Some(entry) if entry.struck => {}
         // The payment would stay struck, and a retry would charge its amount again.
         Some(Entry {
@@ -609,15 +606,14 @@ pub(super) fn remove_entry_v4(
     let changed = invoice.change();
     // No worker reports the row of a PAID invoice, and an open one is charged what its row says.
     let waits_for_row = changed.phase != Phase::Paid;
-    for entry in changed
-        .entries_mut_v4()
+    for entry in entries_mut_v4(changed)
         .iter_mut()
         .filter(|entry| entry.id == *id)
     {
         entry.struck = true;
         entry.loss_counted = waits_for_row;
     }
-    let number = changed.strike(id, evidence);
+    let number = strike_charge(changed, id, evidence);
     if let (Some(Decision::Accepted { owed }), Some(_)) = (changed.decision_v4(), number)
         && (changed.charges.is_empty() || changed.sums_v4().kept < owed)
     {
@@ -654,14 +650,14 @@ pub(super) fn accept_payments_v4(cx: &mut Context, invoice: &mut InvoiceHandle) 
     }
     change_money_v4(cx, invoice, MoneyChangeCauseV4::Other, |_, invoice| {
         let changed = invoice.change();
-        changed.end_entry_questions_v4();
+        end_entry_questions_v4(changed);
         if has_rest {
             return;
         }
-        changed.owe_again_v4();
+        owe_again_v4(changed);
         if !changed.is_of_release_3() {
             // We charged 80 for a row of 10, and 70 are refunded. The row gets the 10.
-            changed.assign_refunds_v4();
+            assign_refunds_v4(changed);
         }
         let BalanceSums { kept, whole, .. } = changed.sums_v4();
         // Without a decision, the invoice still follows its row. A closed row would ask again.
@@ -670,23 +666,20 @@ pub(super) fn accept_payments_v4(cx: &mut Context, invoice: &mut InvoiceHandle) 
     });
 }
 
-impl Invoice {
-    /// Forgets that the payment was struck (voided), so that it can be recorded again. Removes its
-    /// struck entry, with its refunds and disputes. Does nothing for a share of another invoice's
-    /// payment.
-    pub(crate) fn unstrike_v4(&mut self, reference: &Reference) {
-        // The money of a struck share has gone back to the bank, or to the invoice of its payment.
-        if self.split_from_v4(reference).is_some() {
-            return;
-        }
-        if self.struck(reference)
-            && let Some(entries) = &mut self.extension.entries
-        {
-            entries
-                .retain(|entry| entry.id != *reference && entry.kind.payment() != Some(reference));
-        }
-        if let Some(notes) = &mut self.notes {
-            notes.struck.retain(|struck| struck != reference);
-        }
+/// Forgets that the payment was struck (voided), so that it can be recorded again. Removes its
+/// struck entry, with its refunds and disputes. Does nothing for a share of another invoice's
+/// payment.
+pub(crate) fn unstrike_v4(invoice: &mut Invoice, reference: &Reference) {
+    // The money of a struck share has gone back to the bank, or to the invoice of its payment.
+    if invoice.split_from_v4(reference).is_some() {
+        return;
+    }
+    if invoice.struck(reference)
+        && let Some(entries) = &mut invoice.extension.entries
+    {
+        entries.retain(|entry| entry.id != *reference && entry.kind.payment() != Some(reference));
+    }
+    if let Some(notes) = &mut invoice.notes {
+        notes.struck.retain(|struck| struck != reference);
     }
 }

@@ -9,10 +9,10 @@ mod awaited;
 mod cancellation;
 pub(super) mod commands;
 mod debts;
-mod entries;
+pub(super) mod entries;
 mod follow_ups;
 pub(crate) mod next_step;
-mod rebalance;
+pub(crate) mod rebalance;
 pub(super) mod rows;
 pub(super) mod shares;
 

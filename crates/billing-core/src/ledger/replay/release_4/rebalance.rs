@@ -1,7 +1,11 @@
 //! What follows when the money of an invoice changes: an attempt for the old amount is withdrawn,
 //! its provider object is marked for cancellation, and the balance decides the status.
 
-use super::follow_ups::{match_early_entries_v4, note_shared_change_v4};
+use super::cancellation::{follow_kept_disputes_v4, kept_and_disputed_v4, name_kept_payments_v4};
+use super::follow_ups::{
+    end_idle_share_questions_v4, entries_mut_v4, is_above_debt_v4, match_early_entries_v4,
+    narrow_gap_v4, note_shared_change_v4, question_disputes_of_paid_row_v4,
+};
 use crate::audit::AuditEvent;
 use crate::debt::StopReason;
 use crate::entry::{Closing, EntryKind};
@@ -10,7 +14,9 @@ use crate::ledger::attempt::ends::end_request;
 use crate::ledger::attempt::invoices::close_invoice;
 use crate::ledger::attempt::payments::close_object;
 use crate::ledger::money::after_attempt::after_attempt;
-use crate::ledger::money::older::status::{MoneyChangeCauseV4, decide_by_balance_v4};
+use crate::ledger::money::older::status::{
+    MoneyChangeCauseV4, decide_by_balance_v4, give_up_rest_v4, needs_operator_v4,
+};
 use crate::ledger::record::context::{Addition, Context};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
@@ -18,118 +24,116 @@ use crate::legacy_entry::{Decision, Entry, Question};
 use crate::reply::AttemptState;
 use crate::rule;
 
-impl Invoice {
-    /// Why a worker has cancelled or postponed the invoice.
-    pub(crate) fn stop_reason_v4(&self) -> Option<StopReason> {
-        match self.decision_v4() {
-            Some(Decision::Cancelled { by_row: true, .. }) => Some(StopReason::RowClosed),
-            _ => self.extension.stop_reason,
-        }
+/// Why a worker has cancelled or postponed the invoice.
+pub(crate) fn stop_reason_v4(invoice: &Invoice) -> Option<StopReason> {
+    match invoice.decision_v4() {
+        Some(Decision::Cancelled { by_row: true, .. }) => Some(StopReason::RowClosed),
+        _ => invoice.extension.stop_reason,
     }
+}
 
-    /// Gives up the rest. [`StopReason::RowClosed`] also closes the row as a report does.
-    pub(super) fn cancel_rest_v4(&mut self, reason: Option<StopReason>, at: WallTime) {
-        let had_failed = self.has_failed();
-        let by_row = reason == Some(StopReason::RowClosed) && self.extension.row.is_some();
-        self.extension.stop_reason = None;
-        self.give_up_rest_v4(by_row);
-        // The row may be closed because the customer has paid its 80 in the shop. Until a report
-        // says so or not, that payment is no sum to refund.
-        let may_be_paid = !self.is_of_release_3();
-        if let Some(row) = self.extension.row.as_mut().filter(|_| by_row) {
-            row.remainder |= may_be_paid;
-            row.closed_by.get_or_insert_with(|| row.counted.clone());
-            row.closing = Some(Closing {
-                at,
-                is_void: true,
-                had_failed,
-            });
-        }
+/// Gives up the rest. [`StopReason::RowClosed`] also closes the row as a report does.
+pub(super) fn cancel_rest_v4(invoice: &mut Invoice, reason: Option<StopReason>, at: WallTime) {
+    let had_failed = invoice.has_failed();
+    let by_row = reason == Some(StopReason::RowClosed) && invoice.extension.row.is_some();
+    invoice.extension.stop_reason = None;
+    give_up_rest_v4(invoice, by_row);
+    // The row may be closed because the customer has paid its 80 in the shop. Until a report
+    // says so or not, that payment is no sum to refund.
+    let may_be_paid = !invoice.is_of_release_3();
+    if let Some(row) = invoice.extension.row.as_mut().filter(|_| by_row) {
+        row.remainder |= may_be_paid;
+        row.closed_by.get_or_insert_with(|| row.counted.clone());
+        row.closing = Some(Closing {
+            at,
+            is_void: true,
+            had_failed,
+        });
     }
+}
 
-    /// An invoice whose row is open again stays CANCELLED until a worker requeues it. It is owed at
-    /// once if money has come for it, or if only an operator may charge it again.
-    fn follow_reopened_row_v4(&mut self) {
-        let decision = self.decision_v4();
-        if self.closed_by_v4().is_none()
-            && matches!(decision, Some(Decision::Cancelled { by_row: true, .. }))
-            && (self.phase != Phase::Cancelled
-                || self.needs_operator_v4()
-                || self.review_reason_v4(&self.balance_v4()).is_some())
-        {
-            self.extension.decision = None;
-            self.extension.stop_reason = None;
-        }
+/// An invoice whose row is open again stays CANCELLED until a worker requeues it. It is owed at
+/// once if money has come for it, or if only an operator may charge it again.
+fn follow_reopened_row_v4(invoice: &mut Invoice) {
+    let decision = invoice.decision_v4();
+    if invoice.closed_by_v4().is_none()
+        && matches!(decision, Some(Decision::Cancelled { by_row: true, .. }))
+        && (invoice.phase != Phase::Cancelled
+            || needs_operator_v4(invoice)
+            || invoice.review_reason_v4(&invoice.balance_v4()).is_some())
+    {
+        invoice.extension.decision = None;
+        invoice.extension.stop_reason = None;
     }
+}
 
-    /// Ends the questions that make no difference, because nothing is due either way.
-    fn end_idle_entry_questions_v4(&mut self) {
-        let sums = self.sums_v4();
-        let entries = self.entries_v4().into_owned();
-        let currency = self
-            .submission
-            .as_ref()
-            .map(|submission| submission.currency);
-        // A question must not end by the help of another payment in question.
-        let is_unsure = |entry: &&Entry| {
-            let has_currency = entry.currency.or(currency) == currency;
-            entry.question.is_some() && entry.kind.is_money_in() && !entry.struck && has_currency
+/// Ends the questions that make no difference, because nothing is due either way.
+fn end_idle_entry_questions_v4(invoice: &mut Invoice) {
+    let sums = invoice.sums_v4();
+    let entries = invoice.entries_v4().into_owned();
+    let currency = invoice
+        .submission
+        .as_ref()
+        .map(|submission| submission.currency);
+    // A question must not end by the help of another payment in question.
+    let is_unsure = |entry: &&Entry| {
+        let has_currency = entry.currency.or(currency) == currency;
+        entry.question.is_some() && entry.kind.is_money_in() && !entry.struck && has_currency
+    };
+    let unsure: u64 = entries
+        .iter()
+        .filter(is_unsure)
+        .map(|entry| invoice.amount_of_v4(entry))
+        .sum();
+    let is_overpaid = sums.balance.paid > sums.balance.refunded + sums.balance.owed;
+    for (nth, entry) in entries.iter().enumerate() {
+        let amount = invoice.amount_of_v4(entry);
+        let is_refunded = amount > 0 && invoice.taken_from_v4(&entries, entry).0 == amount;
+
+        let is_idle = match entry.question {
+            Some(Question::Short) => sums.balance.due == 0,
+            Some(Question::AboveDebt) => !is_overpaid || !is_above_debt_v4(invoice, entry),
+            // We charged 80, and the row asks for 30 again. That is owed only if the bank took
+            // 30 back, or if all 80 were refunded as too much.
+            Some(Question::Uncounted) if entry.own && sums.balance.disputed == 0 => {
+                sums.balance.due == 0
+                    || (entry.refunded_excess(&entries) == amount && !invoice.is_of_release_3())
+            }
+            // If the row counts it, less of the others is to be refunded.
+            Some(Question::Uncounted) if is_overpaid => false,
+            Some(_) => is_refunded && sums.kept >= sums.balance.owed + unsure,
+            None => false,
         };
-        let unsure: u64 = entries
-            .iter()
-            .filter(is_unsure)
-            .map(|entry| self.amount_of_v4(entry))
-            .sum();
-        let is_overpaid = sums.balance.paid > sums.balance.refunded + sums.balance.owed;
-        for (nth, entry) in entries.iter().enumerate() {
-            let amount = self.amount_of_v4(entry);
-            let is_refunded = amount > 0 && self.taken_from_v4(&entries, entry).0 == amount;
-
-            let is_idle = match entry.question {
-                Some(Question::Short) => sums.balance.due == 0,
-                Some(Question::AboveDebt) => !is_overpaid || !self.is_above_debt_v4(entry),
-                // We charged 80, and the row asks for 30 again. That is owed only if the bank took
-                // 30 back, or if all 80 were refunded as too much.
-                Some(Question::Uncounted) if entry.own && sums.balance.disputed == 0 => {
-                    sums.balance.due == 0
-                        || (entry.refunded_excess(&entries) == amount && !self.is_of_release_3())
-                }
-                // If the row counts it, less of the others is to be refunded.
-                Some(Question::Uncounted) if is_overpaid => false,
-                Some(_) => is_refunded && sums.kept >= sums.balance.owed + unsure,
-                None => false,
-            };
-            if is_idle && currency.is_some() {
-                self.entries_mut_v4()[nth].question = None;
-            }
+        if is_idle && currency.is_some() {
+            entries_mut_v4(invoice)[nth].question = None;
         }
     }
+}
 
-    /// Refunds give back an overpayment first. Otherwise a dispute of the other payment would leave
-    /// the invoice PAID by money that the customer has got back.
-    pub(super) fn assign_refunds_v4(&mut self) {
-        let sums = self.sums_v4();
-        let mut overpaid = sums.kept.saturating_sub(sums.balance.owed);
-        let entries = self.entries_v4().into_owned();
-        if overpaid == 0
-            || entries
+/// Refunds give back an overpayment first. Otherwise a dispute of the other payment would leave
+/// the invoice PAID by money that the customer has got back.
+pub(super) fn assign_refunds_v4(invoice: &mut Invoice) {
+    let sums = invoice.sums_v4();
+    let mut overpaid = sums.kept.saturating_sub(sums.balance.owed);
+    let entries = invoice.entries_v4().into_owned();
+    if overpaid == 0
+        || entries
+            .iter()
+            .any(|entry| entry.question.is_some() && !entry.struck)
+    {
+        return;
+    }
+    for (nth, refund) in entries.iter().enumerate() {
+        if let EntryKind::Refund { payment } = &refund.kind
+            && !refund.struck
+            && invoice
+                .charges
                 .iter()
-                .any(|entry| entry.question.is_some() && !entry.struck)
+                .any(|charge| charge.reference == *payment)
         {
-            return;
-        }
-        for (nth, refund) in entries.iter().enumerate() {
-            if let EntryKind::Refund { payment } = &refund.kind
-                && !refund.struck
-                && self
-                    .charges
-                    .iter()
-                    .any(|charge| charge.reference == *payment)
-            {
-                let excess = overpaid.min(self.amount_of_v4(refund).saturating_sub(refund.excess));
-                self.entries_mut_v4()[nth].excess += excess;
-                overpaid -= excess;
-            }
+            let excess = overpaid.min(invoice.amount_of_v4(refund).saturating_sub(refund.excess));
+            entries_mut_v4(invoice)[nth].excess += excess;
+            overpaid -= excess;
         }
     }
 }
@@ -141,25 +145,25 @@ pub(super) fn change_money_v4(
     cause: MoneyChangeCauseV4,
     change: impl FnOnce(&mut Context, &mut InvoiceHandle),
 ) {
-    invoice.change().entries_mut_v4();
+    entries_mut_v4(invoice.change());
     if cx.has(Addition::KeptPayments) {
-        invoice.change().name_kept_payments_v4();
+        name_kept_payments_v4(invoice.change());
     }
     let due_before = invoice.balance_v4().due;
-    let disputed_before = invoice.kept_and_disputed_v4();
+    let disputed_before = kept_and_disputed_v4(invoice);
     change(cx, invoice);
-    invoice.change().follow_kept_disputes_v4(disputed_before);
+    follow_kept_disputes_v4(invoice.change(), disputed_before);
     let is_first_statement = invoice.awaits_debt() && invoice.submission.is_some();
     if is_first_statement {
         match_early_entries_v4(cx, invoice);
     }
-    invoice.change().narrow_gap_v4();
-    invoice.change().follow_reopened_row_v4();
-    invoice.change().question_disputes_of_paid_row_v4();
-    invoice.change().end_idle_entry_questions_v4();
+    narrow_gap_v4(invoice.change());
+    follow_reopened_row_v4(invoice.change());
+    question_disputes_of_paid_row_v4(invoice.change());
+    end_idle_entry_questions_v4(invoice.change());
     note_shared_change_v4(cx, invoice);
-    invoice.change().end_idle_share_questions_v4();
-    invoice.change().assign_refunds_v4();
+    end_idle_share_questions_v4(invoice.change());
+    assign_refunds_v4(invoice.change());
     let balance = invoice.balance_v4();
     let is_outdated = balance.due != due_before
         || invoice.has_closed_row_v4()

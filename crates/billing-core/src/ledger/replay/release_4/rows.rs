@@ -6,7 +6,8 @@
 //! struck payment. A row is *closed* if it owes nothing.
 
 use super::awaited::admit_early_entries_v4;
-use super::debts::apply_statement_v4;
+use super::debts::{apply_statement_v4, is_untouched_v4};
+use super::follow_ups::{entries_mut_v4, outside_payment_disputed_by_v4};
 use super::rebalance::change_money_v4;
 use crate::audit::AuditEvent;
 use crate::command::{ReportRow, StateDebt, SubmitInvoice};
@@ -15,10 +16,12 @@ use crate::entry::{Closing, EntryKind, Row};
 use crate::ids::{FencingToken, Reference, SourceId, WallTime};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::invoices::check_same_bill;
+use crate::ledger::money::debts::check_owner;
 use crate::ledger::money::older::status::MoneyChangeCauseV4;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::{InvoiceHandle, UNCHANGED};
 use crate::ledger::record::state::{Invoice, Phase};
+use crate::ledger::worker::rows::remainders::check_source;
 use crate::legacy_entry::{Decision, Entry, Question};
 use crate::limits::ENTRIES_MAX;
 use crate::rejection::{Rejection, invalid};
@@ -42,13 +45,13 @@ pub(crate) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
 pub(super) fn report_row_v4(ledger: &mut Ledger, report: &ReportRow) -> Result<Reply, Rejection> {
     check_bounds(report)?;
     ledger.on_invoice_or_new(&report.submit.invoice, report, |cx, invoice, report| {
-        invoice.check_owner(Owner::Source)?;
+        check_owner(invoice, Owner::Source)?;
         // An invoice stays with its source. If two databases have an invoice 17 of 80, the
         // payment of one must not pay the other.
         if !has_renamed_v4(cx, &report.source, invoice) && rule!(SourceKeepsItsInvoices) {
-            invoice.check_source(&report.source)?;
+            check_source(invoice, &report.source)?;
         }
-        let follows_row = invoice.follows_row_v4(report)?;
+        let follows_row = follows_row_v4(invoice, report)?;
         let reply = if follows_row {
             UNCHANGED
         } else {
@@ -90,10 +93,10 @@ pub(crate) fn follow_row_v4(
     reply: Reply,
 ) -> Reply {
     let submit = &report.submit;
-    let is_fixed = !invoice.is_untouched_v4() || report.closed;
-    let row = invoice.row_after_v4(report, cx.wall_latest());
+    let is_fixed = !is_untouched_v4(invoice) || report.closed;
+    let row = row_after_v4(invoice, report, cx.wall_latest());
     let known = invoice.extension.row.as_deref();
-    if known == Some(&row) || invoice.ignores_v4(&row) {
+    if known == Some(&row) || ignores_v4(invoice, &row) {
         return reply;
     }
     let is_same_debt = known.map_or(row.open.is_none() && !report.closed, |known| {
@@ -116,7 +119,7 @@ pub(crate) fn follow_row_v4(
         let whole_before = changed.sums_v4().whole;
         changed.extension.row = Some(Box::new(row));
         if !report.closed {
-            changed.note_counted_losses_v4(report, has_new_sums, whole_before);
+            note_counted_losses_v4(changed, report, has_new_sums, whole_before);
         }
         let is_short = |entry: &Entry| {
             entry.question == Some(Question::Short) && report.counted.contains(&entry.id)
@@ -129,7 +132,7 @@ pub(crate) fn follow_row_v4(
                 .decision
                 .get_or_insert(Decision::Accepted { owed });
         }
-        for entry in changed.entries_mut_v4() {
+        for entry in entries_mut_v4(changed) {
             compare_with(entry, report, has_new_amount);
         }
         let open = if report.closed {
@@ -172,119 +175,120 @@ fn compare_with(entry: &mut Entry, report: &ReportRow, has_new_amount: bool) {
     }
 }
 
-impl Invoice {
-    /// Whether the report's amount is only what remains open, and so must not replace the debt.
-    /// That holds for a closed row, and once the invoice has an attempt or an entry. For example,
-    /// after an attempt for 80, a row of 50 may count a payment of 30.
-    ///
-    /// In that case it refuses another customer or currency, and another amount while the invoice
-    /// has credit notes.
-    pub(crate) fn follows_row_v4(&self, report: &ReportRow) -> Result<bool, Rejection> {
-        let is_fixed = !self.is_untouched_v4() || report.closed;
-        let Some(known) = self.submission.as_ref().filter(|_| is_fixed) else {
-            return Ok(false);
-        };
-        let amount = known.amount;
-        let submit = SubmitInvoice {
-            amount,
-            ..report.submit.clone()
-        };
-        check_same_bill(known, &submit, None)?;
-        if amount != report.submit.amount && self.balance_v4().credited > 0 {
-            let bound = "the submitted one until the invoice's credit notes are struck, because the row may count them";
-            return Err(invalid("amount_minor", bound));
-        }
-        Ok(true)
+/// Whether the report's amount is only what remains open, and so must not replace the debt.
+/// That holds for a closed row, and once the invoice has an attempt or an entry. For example,
+/// after an attempt for 80, a row of 50 may count a payment of 30.
+///
+/// In that case it refuses another customer or currency, and another amount while the invoice
+/// has credit notes.
+pub(crate) fn follows_row_v4(invoice: &Invoice, report: &ReportRow) -> Result<bool, Rejection> {
+    let is_fixed = !is_untouched_v4(invoice) || report.closed;
+    let Some(known) = invoice.submission.as_ref().filter(|_| is_fixed) else {
+        return Ok(false);
+    };
+    let amount = known.amount;
+    let submit = SubmitInvoice {
+        amount,
+        ..report.submit.clone()
+    };
+    check_same_bill(known, &submit, None)?;
+    if amount != report.submit.amount && invoice.balance_v4().credited > 0 {
+        let bound = "the submitted one until the invoice's credit notes are struck, because the row may count them";
+        return Err(invalid("amount_minor", bound));
     }
+    Ok(true)
+}
 
-    /// Notes which disputes and struck payments the amount of an open row includes. After any
-    /// change of the row's sums it includes them all, except a loss on our own payment: a worker
-    /// may have failed to write that to the table, so the row must list it.
-    fn note_counted_losses_v4(
-        &mut self,
-        report: &ReportRow,
-        has_new_sums: bool,
-        whole_before: u64,
-    ) {
-        let entries = self.entries_mut_v4();
-        let own: Vec<_> = entries
-            .iter()
-            .filter(|entry| entry.own && !entry.struck)
-            .map(|entry| entry.id.clone())
-            .collect();
-        let own_payment = |entry: &Entry| own.iter().find(|id| entry.kind.payment() == Some(id));
-        let is_listed = |id: &Reference| report.counted.contains(id);
-        for entry in entries {
-            entry.loss_counted = match own_payment(entry) {
-                Some(payment) => is_listed(payment) && (entry.loss_counted || is_listed(&entry.id)),
-                None => entry.loss_counted || has_new_sums,
-            };
-        }
-        // The row's total has risen, so the application has written the loss to the table itself.
-        if self.sums_v4().whole > whole_before {
-            for entry in self.entries_mut_v4() {
-                entry.loss_counted |= own_payment(entry).is_some_and(is_listed);
-            }
-        }
-    }
-
-    /// Returns the row to store after this report. A closed row keeps its last open amount, which
-    /// says whether its payments cover it.
-    fn row_after_v4(&self, report: &ReportRow, now: WallTime) -> Row {
-        let known = self.extension.row.as_deref();
-        let submitted = self.submission.as_ref().map(|submission| submission.amount);
-        let mut counted = report.counted.clone();
-        counted.sort_unstable();
-        counted.dedup();
-        let source = report.source.clone();
-        let remainder = report.remainder;
-        let earlier = self.closing_v4().filter(|_| self.has_closed_row_v4());
-        let closing = Closing {
-            at: earlier.map_or(now, |closing| closing.at),
-            is_void: report.void,
-            had_failed: earlier.map_or(self.has_failed(), |closing| closing.had_failed),
+/// Notes which disputes and struck payments the amount of an open row includes. After any
+/// change of the row's sums it includes them all, except a loss on our own payment: a worker
+/// may have failed to write that to the table, so the row must list it.
+fn note_counted_losses_v4(
+    invoice: &mut Invoice,
+    report: &ReportRow,
+    has_new_sums: bool,
+    whole_before: u64,
+) {
+    let entries = entries_mut_v4(invoice);
+    let own: Vec<_> = entries
+        .iter()
+        .filter(|entry| entry.own && !entry.struck)
+        .map(|entry| entry.id.clone())
+        .collect();
+    let own_payment = |entry: &Entry| own.iter().find(|id| entry.kind.payment() == Some(id));
+    let is_listed = |id: &Reference| report.counted.contains(id);
+    for entry in entries {
+        entry.loss_counted = match own_payment(entry) {
+            Some(payment) => is_listed(payment) && (entry.loss_counted || is_listed(&entry.id)),
+            None => entry.loss_counted || has_new_sums,
         };
-        if report.closed {
-            Row {
-                source,
-                open: known.and_then(|row| row.open),
-                remainder,
-                counted: known.map(|row| row.counted.clone()).unwrap_or_default(),
-                closed_by: Some(counted),
-                closing: Some(closing),
-            }
-        } else {
-            Row {
-                source,
-                open: Some(report.submit.amount).filter(|open| Some(*open) != submitted),
-                remainder,
-                counted,
-                closed_by: None,
-                closing: self.closing_v4(),
-            }
+    }
+    // The row's total has risen, so the application has written the loss to the table itself.
+    if invoice.sums_v4().whole > whole_before {
+        for entry in entries_mut_v4(invoice) {
+            entry.loss_counted |= own_payment(entry).is_some_and(is_listed);
         }
     }
+}
 
-    /// Whether the invoice is PAID and this row must not change it.
-    ///
-    /// A row shows payments and disputes only some time after the ledger. So it changes a PAID
-    /// invoice only if it says that a payment was not owed, or that it had counted a lost one.
-    fn ignores_v4(&self, row: &Row) -> bool {
-        if self.phase != Phase::Paid {
-            return false;
+/// Returns the row to store after this report. A closed row keeps its last open amount, which
+/// says whether its payments cover it.
+fn row_after_v4(invoice: &Invoice, report: &ReportRow, now: WallTime) -> Row {
+    let known = invoice.extension.row.as_deref();
+    let submitted = invoice
+        .submission
+        .as_ref()
+        .map(|submission| submission.amount);
+    let mut counted = report.counted.clone();
+    counted.sort_unstable();
+    counted.dedup();
+    let source = report.source.clone();
+    let remainder = report.remainder;
+    let earlier = invoice.closing_v4().filter(|_| invoice.has_closed_row_v4());
+    let closing = Closing {
+        at: earlier.map_or(now, |closing| closing.at),
+        is_void: report.void,
+        had_failed: earlier.map_or(invoice.has_failed(), |closing| closing.had_failed),
+    };
+    if report.closed {
+        Row {
+            source,
+            open: known.and_then(|row| row.open),
+            remainder,
+            counted: known.map(|row| row.counted.clone()).unwrap_or_default(),
+            closed_by: Some(counted),
+            closing: Some(closing),
         }
-        let mut after = self.clone();
-        after.entries_mut_v4();
-        after.extension.row = Some(Box::new(row.clone()));
-        let is_uncounted = |entry: &Entry| {
-            entry.kind.is_money_in() && !entry.struck && !after.is_counted_v4(&entry.id)
-        };
-        let balance = after.balance_v4();
-        let is_overpaid = balance.to_refund > 0 && after.entries_v4().iter().any(is_uncounted);
-        let is_outside_loss = |entry: &Entry| self.outside_payment_disputed_by_v4(entry).is_some();
-        let asks_for_loss = row.closed_by.is_none()
-            && balance.due > 0
-            && self.entries_v4().iter().any(is_outside_loss);
-        !(is_overpaid || asks_for_loss)
+    } else {
+        Row {
+            source,
+            open: Some(report.submit.amount).filter(|open| Some(*open) != submitted),
+            remainder,
+            counted,
+            closed_by: None,
+            closing: invoice.closing_v4(),
+        }
     }
+}
+
+/// Whether the invoice is PAID and this row must not change it.
+///
+/// A row shows payments and disputes only some time after the ledger. So it changes a PAID
+/// invoice only if it says that a payment was not owed, or that it had counted a lost one.
+fn ignores_v4(invoice: &Invoice, row: &Row) -> bool {
+    if invoice.phase != Phase::Paid {
+        return false;
+    }
+    let mut after = invoice.clone();
+    entries_mut_v4(&mut after);
+    after.extension.row = Some(Box::new(row.clone()));
+    let is_uncounted = |entry: &Entry| {
+        entry.kind.is_money_in() && !entry.struck && !after.is_counted_v4(&entry.id)
+    };
+    let balance = after.balance_v4();
+    let is_overpaid = balance.to_refund > 0 && after.entries_v4().iter().any(is_uncounted);
+    let is_outside_loss = |entry: &Entry| outside_payment_disputed_by_v4(invoice, entry).is_some();
+    let asks_for_loss = row.closed_by.is_none()
+        && balance.due > 0
+        && invoice.entries_v4().iter().any(is_outside_loss);
+    !(is_overpaid || asks_for_loss)
 }

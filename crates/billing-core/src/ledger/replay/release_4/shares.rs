@@ -8,7 +8,10 @@
 //! In this file, `holder` is the invoice on which a payment is recorded, and not a lease holder.
 
 use super::awaited::record_early_v4;
-use super::entries::{record_entry_v4, record_kind_v4, remove_entry_v4};
+use super::entries::{
+    check_entry_limit_v4, entry_v4, record_entry_v4, record_kind_v4, remove_entry_v4,
+};
+use super::follow_ups::change_sharing_v4;
 use super::rebalance::change_money_v4;
 use crate::audit::AuditEvent;
 use crate::command::{RecordEntry, RecordMoney, SplitPayment};
@@ -77,7 +80,7 @@ fn review_listed_invoices_v4<'a>(
         .unwrap_or_default();
     let is_left = ledger
         .invoice(holder)
-        .is_some_and(|invoice| invoice.left_of_v4(id) > 0);
+        .is_some_and(|invoice| left_of_v4(invoice, id) > 0);
     for other in listed.filter(|other| *other != holder && is_left) {
         let is_new = asked.len() < LISTED_ASKED_MAX && !asked.contains(other);
         if is_new && review_for_split_v4(ledger, other, payment) {
@@ -86,7 +89,7 @@ fn review_listed_invoices_v4<'a>(
         }
     }
     ledger.with_existing_invoice(holder, |_, invoice| {
-        invoice.change().offer_mut_v4(id).listed = Some(asked);
+        offer_mut_v4(invoice.change(), id).listed = Some(asked);
     });
 }
 
@@ -121,7 +124,7 @@ pub(crate) fn follow_shared_payments_v4(ledger: &mut Ledger) {
 fn review_covered_invoices_v4(ledger: &mut Ledger, payment: &RecordedPayment) {
     let others = ledger
         .invoice(&payment.0)
-        .filter(|invoice| invoice.excess_v4() > 0)
+        .filter(|invoice| excess_v4(invoice) > 0)
         .into_iter()
         .flat_map(|invoice| related_invoices_v4(ledger, invoice));
     for other in others.map(|other| other.id.clone()).collect::<Vec<_>>() {
@@ -135,11 +138,11 @@ fn review_if_covered_v4(ledger: &mut Ledger, other: &InvoiceId, payment: &Record
     let (Some(paid), Some(open)) = (ledger.invoice(holder), ledger.invoice(other)) else {
         return;
     };
-    let excess = paid.excess_v4().min(paid.left_of_v4(id));
-    let is_covered = open.currency_v4() == paid.currency_v4() && open.balance_v4().due <= excess;
+    let excess = excess_v4(paid).min(left_of_v4(paid, id));
+    let is_covered = currency_v4(open) == currency_v4(paid) && open.balance_v4().due <= excess;
     if is_covered && rule!(SharedPaymentReviewed) && review_for_split_v4(ledger, other, payment) {
         ledger.with_existing_invoice(holder, |_, invoice| {
-            invoice.change().offer_mut_v4(id);
+            offer_mut_v4(invoice.change(), id);
         });
     }
 }
@@ -179,7 +182,7 @@ fn earlier_excesses_v4(ledger: &Ledger, id: &InvoiceId) -> Vec<RecordedPayment> 
         {
             let fits_its_invoice = Some(paid.amount_of_v4(entry)) == invoiced;
             let was_due = has_due_date && Some(bill.due_at) <= entry.at;
-            if (was_due || !fits_its_invoice) && new.entry_v4(&entry.id).is_none() {
+            if (was_due || !fits_its_invoice) && entry_v4(new, &entry.id).is_none() {
                 payments.push((paid.id.clone(), entry.id.clone()));
             }
         }
@@ -214,7 +217,7 @@ pub(super) fn invoices_awaiting_split_v4<'a>(
     id: &Reference,
 ) -> impl Iterator<Item = &'a Invoice> + use<'a> {
     let payment = (holder.id.clone(), id.clone());
-    related_invoices_v4(ledger, holder).filter(move |invoice| invoice.awaits_split_v4(&payment))
+    related_invoices_v4(ledger, holder).filter(move |invoice| awaits_split_v4(invoice, &payment))
 }
 
 fn offer_v4<'a>(
@@ -253,7 +256,7 @@ fn review_for_split_v4(ledger: &mut Ledger, id: &InvoiceId, payment: &RecordedPa
 /// Ends the invoice's wait for the split of this payment. An invoice that is still open goes on
 /// as before the review.
 fn end_split_review_v4(cx: &mut Context, invoice: &mut InvoiceHandle, payment: &RecordedPayment) {
-    if !invoice.awaits_split_v4(payment) {
+    if !awaits_split_v4(invoice, payment) {
         return;
     }
     let extension = &invoice.extension;
@@ -265,9 +268,9 @@ fn end_split_review_v4(cx: &mut Context, invoice: &mut InvoiceHandle, payment: &
         MoneyChangeCauseV4::Answer
     };
     change_money_v4(cx, invoice, cause, |_, invoice| {
-        invoice
-            .change()
-            .change_sharing_v4(|sharing| sharing.questions.retain(|question| question != payment));
+        change_sharing_v4(invoice.change(), |sharing| {
+            sharing.questions.retain(|question| question != payment)
+        });
     });
     invoice.change().reopen_order();
 }
@@ -282,7 +285,7 @@ fn end_idle_questions_v4(ledger: &mut Ledger, payment: &RecordedPayment, lists_o
     let asked: Vec<_> = invoices_awaiting_split_v4(ledger, paid, id)
         .map(|invoice| invoice.id.clone())
         .collect();
-    if !asked.is_empty() && paid.left_of_v4(id) > 0 && (lists_others || paid.excess_v4() > 0) {
+    if !asked.is_empty() && left_of_v4(paid, id) > 0 && (lists_others || excess_v4(paid) > 0) {
         return;
     }
     for other in asked.iter().chain([holder]) {
@@ -293,9 +296,9 @@ fn end_idle_questions_v4(ledger: &mut Ledger, payment: &RecordedPayment, lists_o
     ledger.with_existing_invoice(holder, |_, invoice| {
         let is_needed =
             |offer: &SharedPayment| offer.id != *id || lists_others || !offer.shares.is_empty();
-        invoice
-            .change()
-            .change_sharing_v4(|sharing| sharing.offered.retain(is_needed));
+        change_sharing_v4(invoice.change(), |sharing| {
+            sharing.offered.retain(is_needed)
+        });
     });
 }
 
@@ -316,7 +319,7 @@ pub(super) fn split_payment_v4(
     if share.is_some()
         || ledger
             .invoice(&split.to)
-            .is_some_and(|invoice| invoice.awaits_split_v4(&payment))
+            .is_some_and(|invoice| awaits_split_v4(invoice, &payment))
     {
         let payment = split.payment.clone();
         let to = split.to.clone();
@@ -332,7 +335,7 @@ pub(super) fn split_payment_v4(
     if share.is_some() {
         ledger.with_existing_invoice(&split.invoice, |cx, invoice| {
             change_money_v4(cx, invoice, MoneyChangeCauseV4::Answer, |_, invoice| {
-                let offer = invoice.change().offer_mut_v4(&split.payment);
+                let offer = offer_mut_v4(invoice.change(), &split.payment);
                 offer.shares.push((split.to.clone(), amount));
             });
         });
@@ -343,9 +346,9 @@ pub(super) fn split_payment_v4(
         if let Some(share) = &share {
             record_kind_v4(cx, invoice, share)?;
 
-            invoice
-                .change()
-                .change_sharing_v4(|sharing| sharing.received.push(payment.clone()));
+            change_sharing_v4(invoice.change(), |sharing| {
+                sharing.received.push(payment.clone())
+            });
         }
         invoice.status_reply()
     })
@@ -362,8 +365,7 @@ fn share_to_record_v4(
     let from = ledger
         .invoice(&split.invoice)
         .ok_or(Rejection::NotFound { invoice })?;
-    let entry = from
-        .entry_v4(id)
+    let entry = entry_v4(from, id)
         .filter(Entry::is_from_outside)
         .ok_or_else(|| {
             invalid(
@@ -384,24 +386,24 @@ fn share_to_record_v4(
     if amount == given {
         return Ok(None);
     }
-    if given > 0 || to.has_charge(id) || to.entry_v4(id).is_some() {
+    if given > 0 || to.has_charge(id) || entry_v4(to, id).is_some() {
         return Err(invalid(
             "to_invoice_id",
             "that of an invoice that never had this payment",
         ));
     }
-    if entry.currency.or(from.currency_v4()) != to.currency_v4() {
+    if entry.currency.or(currency_v4(from)) != currency_v4(to) {
         return Err(invalid(
             "to_invoice_id",
             "that of an invoice in the payment's currency",
         ));
     }
-    let most = from.left_of_v4(id).min(to.sums_v4().lacking());
+    let most = left_of_v4(from, id).min(to.sums_v4().lacking());
     if amount > most {
         let bound = format!("at most {most}, by the payment's rest and the other invoice's");
         return Err(invalid("amount_minor", bound));
     }
-    to.check_entry_limit_v4()?;
+    check_entry_limit_v4(to)?;
     to.next_number()?;
     let mut share = RecordEntry::new(&to.id, id, EntryKind::Transfer);
     share.amount = split.amount;
@@ -424,8 +426,7 @@ fn follow_losses_v4(
         return;
     };
     let entries = paid.entries_v4();
-    let mut left = paid
-        .entry_v4(id)
+    let mut left = entry_v4(paid, id)
         .filter(|entry| !entry.struck)
         .map_or(0, |entry| {
             paid.amount_of_v4(&entry) - paid.taken_from_v4(&entries, &entry).1
@@ -447,9 +448,7 @@ fn follow_losses_v4(
         if !has_share && lost == 0 {
             ledger.with_existing_invoice(holder, |cx, invoice| {
                 change_money_v4(cx, invoice, MoneyChangeCauseV4::Other, |_, invoice| {
-                    invoice
-                        .change()
-                        .offer_mut_v4(id)
+                    offer_mut_v4(invoice.change(), id)
                         .shares
                         .retain(|share| share.0 != *to);
                 });
@@ -467,7 +466,7 @@ fn lower_share_v4(
     lost: u64,
     disputes: &[Entry],
 ) -> bool {
-    let Some(share) = invoice.entry_v4(id).filter(|entry| !entry.struck) else {
+    let Some(share) = entry_v4(invoice, id).filter(|entry| !entry.struck) else {
         return false;
     };
     for won in disputes.iter().filter(|dispute| dispute.struck) {
@@ -479,7 +478,7 @@ fn lower_share_v4(
         return true;
     };
     let is_recorded = dispute
-        .filter(|dispute| invoice.entry_v4(&dispute.id).is_none())
+        .filter(|dispute| entry_v4(invoice, &dispute.id).is_none())
         .is_some_and(|dispute| {
             let mut record = RecordEntry::new(&invoice.id, &dispute.id, dispute.kind.clone());
             record.amount = Some(more);
@@ -493,7 +492,7 @@ fn lower_share_v4(
 }
 
 fn strike_with_payment_v4(cx: &mut Context, invoice: &mut InvoiceHandle, id: &Reference) {
-    if invoice.entry_v4(id).is_some_and(|entry| !entry.struck)
+    if entry_v4(invoice, id).is_some_and(|entry| !entry.struck)
         && let Ok(evidence) = Evidence::new("it no longer counts on the invoice of its payment")
     {
         change_money_v4(cx, invoice, MoneyChangeCauseV4::Other, |cx, invoice| {
@@ -502,50 +501,51 @@ fn strike_with_payment_v4(cx: &mut Context, invoice: &mut InvoiceHandle, id: &Re
     }
 }
 
-impl Invoice {
-    fn awaits_split_v4(&self, payment: &RecordedPayment) -> bool {
-        self.extension
-            .sharing
-            .iter()
-            .any(|sharing| sharing.questions.contains(payment))
-    }
+fn awaits_split_v4(invoice: &Invoice, payment: &RecordedPayment) -> bool {
+    invoice
+        .extension
+        .sharing
+        .iter()
+        .any(|sharing| sharing.questions.contains(payment))
+}
 
-    fn currency_v4(&self) -> Option<crate::Currency> {
-        self.submission
-            .as_ref()
-            .map(|submission| submission.currency)
-    }
+fn currency_v4(invoice: &Invoice) -> Option<crate::Currency> {
+    invoice
+        .submission
+        .as_ref()
+        .map(|submission| submission.currency)
+}
 
-    /// Returns the money above the debt. Unlike the sum to refund, it includes payments in review.
-    fn excess_v4(&self) -> u64 {
-        let balance = self.balance_v4();
-        balance.paid.saturating_sub(balance.refunded + balance.owed)
-    }
+/// Returns the money above the debt. Unlike the sum to refund, it includes payments in review.
+fn excess_v4(invoice: &Invoice) -> u64 {
+    let balance = invoice.balance_v4();
+    balance.paid.saturating_sub(balance.refunded + balance.owed)
+}
 
-    /// Returns how much of this payment was not refunded, disputed or given to another invoice.
-    fn left_of_v4(&self, id: &Reference) -> u64 {
-        self.entry_v4(id)
-            .filter(|entry| !entry.struck)
-            .map_or(0, |entry| {
-                let (refunded, disputed) = self.taken_from_v4(&self.entries_v4(), &entry);
-                self.amount_of_v4(&entry)
-                    .saturating_sub(refunded + disputed + self.moved_from_v4(id))
-            })
-    }
+/// Returns how much of this payment was not refunded, disputed or given to another invoice.
+fn left_of_v4(invoice: &Invoice, id: &Reference) -> u64 {
+    entry_v4(invoice, id)
+        .filter(|entry| !entry.struck)
+        .map_or(0, |entry| {
+            let (refunded, disputed) = invoice.taken_from_v4(&invoice.entries_v4(), &entry);
+            invoice
+                .amount_of_v4(&entry)
+                .saturating_sub(refunded + disputed + invoice.moved_from_v4(id))
+        })
+}
 
-    fn offer_mut_v4(&mut self, id: &Reference) -> &mut SharedPayment {
-        let offered = &mut self.extension.sharing.get_or_insert_default().offered;
-        let at = offered
-            .iter()
-            .position(|offer| offer.id == *id)
-            .unwrap_or(offered.len());
-        if at == offered.len() {
-            offered.push(SharedPayment {
-                id: id.clone(),
-                listed: None,
-                shares: Vec::new(),
-            });
-        }
-        &mut offered[at]
+fn offer_mut_v4<'a>(invoice: &'a mut Invoice, id: &Reference) -> &'a mut SharedPayment {
+    let offered = &mut invoice.extension.sharing.get_or_insert_default().offered;
+    let at = offered
+        .iter()
+        .position(|offer| offer.id == *id)
+        .unwrap_or(offered.len());
+    if at == offered.len() {
+        offered.push(SharedPayment {
+            id: id.clone(),
+            listed: None,
+            shares: Vec::new(),
+        });
     }
+    &mut offered[at]
 }

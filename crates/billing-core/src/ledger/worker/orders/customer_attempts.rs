@@ -12,7 +12,9 @@ use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Phase;
 use crate::ledger::worker::begin::CLOSING_OBJECT_MS;
-use crate::ledger::worker::terms::check_may_charge;
+use crate::ledger::worker::terms::{
+    check_may_charge, check_no_own_charges, check_object_account, check_order_account,
+};
 use crate::limits::{CUSTOMER_ATTEMPT_MS, CUSTOMER_ATTEMPTS_A_DAY_MAX, DAY_MS};
 use crate::order::BeforeCustomer;
 use crate::rejection::{Rejection, invalid};
@@ -44,11 +46,11 @@ pub(crate) fn open_customer_attempt(
             wanted: "open for a payment".into(),
         });
     };
-    invoice.check_no_own_charges()?;
+    check_no_own_charges(invoice)?;
     check_may_charge(cx, id, &account)?;
     check_no_running_payment(cx, invoice)?;
-    invoice.check_order_account(&account)?;
-    invoice.check_object_account(&open.terms)?;
+    check_order_account(invoice, &account)?;
+    check_object_account(invoice, &open.terms)?;
     if invoice.is_leased() {
         return Err(held_by_other(cx, invoice));
     }

@@ -72,29 +72,25 @@ pub(crate) fn count_decline(cx: &Context, invoice: &mut InvoiceHandle) {
 pub(crate) fn next_wait(invoice: &Invoice, waits: &RetryWaits) -> Option<RetryInMs> {
     let order = invoice.extension.order.as_deref();
     let goes_on = order.is_some_and(|order| order.caller_retries) && !is_for_debit(waits);
-    invoice
-        .scheduled_wait(waits)
-        .or(waits.last().filter(|_| goes_on))
+    scheduled_wait(invoice, waits).or(waits.last().filter(|_| goes_on))
 }
 
-impl Invoice {
-    /// Returns the schedule's wait after a decline of the unresolved attempt, or None at its end.
-    /// Attempts that an application requested ahead of the schedule use up no scheduled retry.
-    ///
-    /// For example, a card lacks 80, and its owner clicks "try again" seven times in a minute. Each
-    /// click repeats the first wait, so all scheduled retries remain. Such attempts do count after
-    /// 15 declines, which is the card networks' limit, and in a schedule of at most two waits, such
-    /// as a bank debit's.
-    pub(crate) fn scheduled_wait(&self, waits: &RetryWaits) -> Option<RetryInMs> {
-        let early = self.extension.early_attempts.unwrap_or_default();
-        let is_limit = is_for_debit(waits) || self.retries as usize >= RETRY_WAITS_MAX;
-        let spared = if is_limit {
-            0
-        } else {
-            early.declined + u32::from(early.is_pending)
-        };
-        waits.after(self.retries.saturating_sub(spared))
-    }
+/// Returns the schedule's wait after a decline of the unresolved attempt, or None at its end.
+/// Attempts that an application requested ahead of the schedule use up no scheduled retry.
+///
+/// For example, a card lacks 80, and its owner clicks "try again" seven times in a minute. Each
+/// click repeats the first wait, so all scheduled retries remain. Such attempts do count after
+/// 15 declines, which is the card networks' limit, and in a schedule of at most two waits, such
+/// as a bank debit's.
+pub(crate) fn scheduled_wait(invoice: &Invoice, waits: &RetryWaits) -> Option<RetryInMs> {
+    let early = invoice.extension.early_attempts.unwrap_or_default();
+    let is_limit = is_for_debit(waits) || invoice.retries as usize >= RETRY_WAITS_MAX;
+    let spared = if is_limit {
+        0
+    } else {
+        early.declined + u32::from(early.is_pending)
+    };
+    waits.after(invoice.retries.saturating_sub(spared))
 }
 
 /// Whether the schedule is no longer than the banks allow for a returned debit.

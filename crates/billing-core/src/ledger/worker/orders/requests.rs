@@ -14,12 +14,14 @@ use crate::ledger::attempt::invoices::{check_not_charged, check_same_bill};
 use crate::ledger::attempt::payments::close_object;
 use crate::ledger::collection::causes::{Note, store_note};
 use crate::ledger::lease::holders::held_by_other;
-use crate::ledger::money::debts::{apply_statement, check_no_running_payment, state_debt};
+use crate::ledger::money::debts::{
+    apply_statement, check_no_running_payment, check_owner, state_debt,
+};
 use crate::ledger::money::requeue::retry_invoice;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::{InvoiceHandle, UNCHANGED};
 use crate::ledger::record::state::{Invoice, Phase};
-use crate::ledger::worker::terms::check_may_charge;
+use crate::ledger::worker::terms::{check_may_charge, check_no_own_charges, check_order_account};
 use crate::limits::EARLY_ATTEMPTS_MAX;
 use crate::order::{MethodDecline, Order, OrderStage, OrderView};
 use crate::rejection::{Rejection, invalid};
@@ -104,7 +106,7 @@ pub(crate) fn request_lower_amount(
     }
     check_may_charge(cx, id, &request.account)?;
 
-    invoice.check_order_account(&request.account)?;
+    check_order_account(invoice, &request.account)?;
     let lowered = StateDebt {
         replaces_revision: invoice.stated().map_or(0, |stated| stated.revision),
         ..request.statement()
@@ -172,10 +174,10 @@ pub(crate) fn needs_attempt(
     if !matches!(invoice.phase, Phase::Ready | Phase::Failed) {
         return Ok(false);
     }
-    invoice.check_owner(Owner::Api)?;
-    invoice.check_no_own_charges()?;
+    check_owner(invoice, Owner::Api)?;
+    check_no_own_charges(invoice)?;
     check_no_running_payment(cx, invoice)?;
-    invoice.check_order_account(&request.account)?;
+    check_order_account(invoice, &request.account)?;
     if invoice.is_leased() || invoice.unresolved_attempt().is_some() || invoice.is_requested() {
         return Ok(false);
     }
@@ -342,23 +344,21 @@ pub(crate) fn order_view(cx: &Context, invoice: &Invoice) -> Option<OrderView> {
     Some(view)
 }
 
-impl Invoice {
-    /// Whether the outcome says that the provider does not know the customer, and nothing but the
-    /// charge request has created or touched this debt. `take_debt_back` then removes the debt.
-    pub(crate) fn is_for_unknown_customer(&self, outcome: &AttemptOutcome) -> bool {
-        let Self {
-            extension, object, ..
-        } = self;
-        matches!(outcome, AttemptOutcome::NotCharged(not_charged) if not_charged.code.as_str() == UNKNOWN_CUSTOMER)
-            && extension.stated_by_request.is_some()
-            && extension
-                .order
-                .iter()
-                .any(|order| order.stage == OrderStage::Charging)
-            && object.is_none()
-            && !self.has_balance()
-            && !self.has_withdrawn_attempt()
-    }
+/// Whether the outcome says that the provider does not know the customer, and nothing but the
+/// charge request has created or touched this debt. `take_debt_back` then removes the debt.
+pub(crate) fn is_for_unknown_customer(invoice: &Invoice, outcome: &AttemptOutcome) -> bool {
+    let Invoice {
+        extension, object, ..
+    } = invoice;
+    matches!(outcome, AttemptOutcome::NotCharged(not_charged) if not_charged.code.as_str() == UNKNOWN_CUSTOMER)
+        && extension.stated_by_request.is_some()
+        && extension
+            .order
+            .iter()
+            .any(|order| order.stage == OrderStage::Charging)
+        && object.is_none()
+        && !invoice.has_balance()
+        && !invoice.has_withdrawn_attempt()
 }
 
 pub(super) fn follows_order(attempt: &Attempt) -> bool {
@@ -386,8 +386,8 @@ pub(crate) fn report_missing_method(
             return Ok(UNCHANGED);
         };
         check_same_bill(known, submit, None)?;
-        invoice.check_owner(Owner::Api)?;
-        invoice.check_no_own_charges()?;
+        check_owner(invoice, Owner::Api)?;
+        check_no_own_charges(invoice)?;
     }
     if invoice.is_open_debt() {
         store_note(cx, invoice, Note::Statement);

@@ -117,12 +117,10 @@ fn is_loss_of_our_only_payment(book: &Book, position: usize) -> bool {
         .all(|payment| payment.posting.own && is_lost_by_then(payment))
 }
 
-impl Invoice {
-    /// Whether an excess of this invoice rests on a row's remainder. A fee that was added and paid
-    /// between two scans looks like one.
-    pub(crate) fn guesses_excess(&self, account: &Account) -> bool {
-        account.row.is_some() && !keeps_nothing(&account.book)
-    }
+/// Whether an excess of this invoice rests on a row's remainder. A fee that was added and paid
+/// between two scans looks like one.
+pub(crate) fn guesses_excess(account: &Account) -> bool {
+    account.row.is_some() && !keeps_nothing(&account.book)
 }
 
 /// Whether the invoice's row has no total, and a history that is not plain. An invoice that was
@@ -142,6 +140,6 @@ pub(crate) fn needs_total(cx: &Context, invoice: &Invoice, account: &Account) ->
         && rule!(OnlyPlainHistoryRuns)
 }
 
-pub(crate) fn hides_excess(cx: &Context, invoice: &Invoice, account: &Account) -> bool {
-    takes_totals(cx) && invoice.guesses_excess(account) && rule!(NoRefundWithoutTotal)
+pub(crate) fn hides_excess(cx: &Context, account: &Account) -> bool {
+    takes_totals(cx) && guesses_excess(account) && rule!(NoRefundWithoutTotal)
 }

@@ -7,7 +7,7 @@
 use billing_account::{Account, standing_facts};
 
 use super::missing_total::needs_total;
-use super::remainders::{has_payments_query, has_renamed};
+use super::remainders::{check_room_for_row, check_source, has_payments_query, has_renamed};
 use crate::audit::AuditEvent;
 use crate::books::{BooksView, PaymentLine, RowReading, RowTotal};
 use crate::collection::UnpaidCause;
@@ -22,8 +22,8 @@ use crate::ledger::attempt::payments::close_object;
 use crate::ledger::money::additions::takes_totals;
 use crate::ledger::money::after_attempt::forget_amount_refusals;
 use crate::ledger::money::change::change_money;
-use crate::ledger::money::debts::apply_statement;
-use crate::ledger::money::journal::append_fact;
+use crate::ledger::money::debts::{apply_statement, check_owner, is_untouched};
+use crate::ledger::money::journal::{append_fact, check_room};
 use crate::ledger::money::requeue::audit_rise;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::context::Context;
@@ -63,23 +63,23 @@ pub(crate) fn report_reading(
     if reading.sums.is_none() && invoice.extension.row.is_none() {
         return Err(invalid("sums", "set for the first report of a row"));
     }
-    invoice.check_owner(Owner::Source)?;
+    check_owner(invoice, Owner::Source)?;
     if !has_renamed(cx, &report.source, invoice) && rule!(SourceKeepsItsInvoices) {
-        invoice.check_source(&report.source)?;
+        check_source(invoice, &report.source)?;
     }
     if reading.open > 0 {
-        invoice.check_room_for_row()?;
+        check_room_for_row(invoice)?;
     } else {
-        invoice.check_room()?;
+        check_room(invoice)?;
     }
-    let reading = &invoice.without_early_entries(reading);
-    let is_free = invoice.is_freely_corrected();
+    let reading = &without_early_entries(invoice, reading);
+    let is_free = is_freely_corrected(invoice);
     let reply = follow_bill(cx, invoice, &report.submit, is_free)?;
     let is_known = invoice
         .books()
         .is_some_and(|books| books.reading == *reading)
-        && invoice.payment_lines() == lines
-        && invoice.check_source(&report.source).is_ok();
+        && payment_lines_of(invoice) == lines
+        && check_source(invoice, &report.source).is_ok();
     if reply == UNCHANGED && is_known && !awaits_reading(cx, invoice, &invoice.account()) {
         return Ok(UNCHANGED);
     }
@@ -90,7 +90,7 @@ pub(crate) fn report_reading(
             cx.append_audit(what, Some(id), FencingToken::NONE, None);
         }
         let changed = invoice.change();
-        changed.store_reading(&report.source, reading);
+        store_reading(changed, &report.source, reading);
         changed.extension.payment_lines = (!lines.is_empty()).then(|| lines.to_vec());
         take_reading(cx, invoice, is_free);
         compare_books(cx, invoice);
@@ -145,7 +145,7 @@ fn take_reading(cx: &mut Context, invoice: &mut InvoiceHandle, is_free: bool) {
     let standing = account.book.stated_total();
     let is_correction = is_free && total.other >= account.book.other_money();
     if let Some(rise) = account.rise.filter(|_| !is_correction) {
-        if invoice.is_rise_within_limit(&account, &total) {
+        if is_rise_within_limit(invoice, &account, &total) {
             audit_rise(cx, invoice, rise, true);
         } else if let Some(standing) = standing {
             total.total = total.total.min(standing.total);
@@ -162,7 +162,7 @@ fn take_reading(cx: &mut Context, invoice: &mut InvoiceHandle, is_free: bool) {
         append_total(cx, invoice, total);
     }
     if is_free {
-        invoice.change().drop_replaced_facts();
+        drop_replaced_facts(invoice.change());
     }
 }
 
@@ -232,10 +232,10 @@ pub(crate) fn state_total(
     if invoice.overrides_row(&account) && account.book.stated_total().is_some_and(is_stated) {
         return invoice.status_reply();
     }
-    invoice.check_room()?;
+    check_room(invoice)?;
     let reading = match invoice.books() {
         Some(books) => books.reading.clone(),
-        None => invoice.reading_of_remainder(&row),
+        None => reading_of_remainder(invoice, &row),
     };
     let words = format!(
         "a person stated the total: {} in all, with {} of other money",
@@ -249,7 +249,7 @@ pub(crate) fn state_total(
         stated.is_void = reading.is_void;
         stated.listed = reading.listed.clone();
         let changed = invoice.change();
-        changed.store_reading(&row.source, &reading);
+        store_reading(changed, &row.source, &reading);
         changed.extension.books.get_or_insert_default().answered = Some(reading);
         append_total(cx, invoice, stated);
         compare_books(cx, invoice);
@@ -295,116 +295,122 @@ pub(crate) fn books_view(cx: &Context, invoice: &Invoice, account: &Account) -> 
     view.awaits_reading = awaits_reading(cx, invoice, account);
     view.changed_at = journal.and_then(|journal| journal.last()?.recorded_at);
     view.lists_payments = has_payments_query(cx, &row.source);
-    view.payment_lines = invoice.payment_lines().to_vec();
+    view.payment_lines = payment_lines_of(invoice).to_vec();
     Some(view)
 }
 
-impl Invoice {
-    fn payment_lines(&self) -> &[PaymentLine] {
-        self.extension.payment_lines.as_deref().unwrap_or_default()
-    }
+fn payment_lines_of(invoice: &Invoice) -> &[PaymentLine] {
+    invoice
+        .extension
+        .payment_lines
+        .as_deref()
+        .unwrap_or_default()
+}
 
-    /// Whether the newest report or reading has said that the row asks for nothing.
-    pub(crate) fn shows_closed_row(&self) -> bool {
-        match self.books() {
-            Some(books) => books.reading.open == 0,
-            None => self.has_closed_row(),
-        }
+/// Whether the newest report or reading has said that the row asks for nothing.
+pub(crate) fn shows_closed_row(invoice: &Invoice) -> bool {
+    match invoice.books() {
+        Some(books) => books.reading.open == 0,
+        None => invoice.has_closed_row(),
     }
+}
 
-    /// Whether the source's limit accepts a higher total. It does only while no money has come or can
-    /// still come, and for at most half of the journal.
-    fn is_rise_within_limit(&self, account: &Account, total: &RowTotal) -> bool {
-        let limit = self
-            .books()
-            .map_or(0, |books| books.reading.accepted_rise_max);
-        let first = self
-            .submission
-            .as_ref()
-            .map_or(0, |submission| submission.amount.get());
-        (1..=limit).contains(&total.total.saturating_sub(first))
-            && total.other == 0
-            && account.book.other_money() == 0
-            && account.book.lines.is_empty()
-            && self.unresolved_attempt().is_none()
-            && self.journal().len() < FACTS_MAX / 2
+/// Whether the source's limit accepts a higher total. It does only while no money has come or can
+/// still come, and for at most half of the journal.
+fn is_rise_within_limit(invoice: &Invoice, account: &Account, total: &RowTotal) -> bool {
+    let limit = invoice
+        .books()
+        .map_or(0, |books| books.reading.accepted_rise_max);
+    let first = invoice
+        .submission
+        .as_ref()
+        .map_or(0, |submission| submission.amount.get());
+    (1..=limit).contains(&total.total.saturating_sub(first))
+        && total.other == 0
+        && account.book.other_money() == 0
+        && account.book.lines.is_empty()
+        && invoice.unresolved_attempt().is_none()
+        && invoice.journal().len() < FACTS_MAX / 2
+}
+
+/// Takes the listed entries that wait for their debt out of a first reading's other money.
+fn without_early_entries(invoice: &Invoice, reading: &RowReading) -> RowReading {
+    let mut reading = reading.clone();
+    if let Some(sums) = reading
+        .sums
+        .as_mut()
+        .filter(|_| invoice.submission.is_none())
+    {
+        let early: u64 = invoice
+            .account()
+            .book
+            .lines
+            .iter()
+            .filter(|line| line.kind().is_money_in() && reading.listed.contains(line.id()))
+            .map(|line| line.amount)
+            .sum();
+        sums.other = sums.other.saturating_sub(early);
     }
+    reading
+}
 
-    /// Takes the listed entries that wait for their debt out of a first reading's other money.
-    fn without_early_entries(&self, reading: &RowReading) -> RowReading {
-        let mut reading = reading.clone();
-        if let Some(sums) = reading.sums.as_mut().filter(|_| self.submission.is_none()) {
-            let early: u64 = self
-                .account()
-                .book
-                .lines
-                .iter()
-                .filter(|line| line.kind().is_money_in() && reading.listed.contains(line.id()))
-                .map(|line| line.amount)
-                .sum();
-            sums.other = sums.other.saturating_sub(early);
-        }
-        reading
+/// Whether the row may still replace the bill without a question. A person's total ends that,
+/// because its other money is that of the bill's customer.
+fn is_freely_corrected(invoice: &Invoice) -> bool {
+    let is_paid = matches!(invoice.phase, Phase::Paid | Phase::Review(_));
+    let is_by_person = || {
+        let book = &invoice.account().book;
+        book.stated_total().is_some_and(|total| total.is_by_person)
+    };
+    invoice.submission.is_none() || (is_untouched(invoice) && !is_paid && !is_by_person())
+}
+
+/// Stores the reading, and the row's name and open amount where older rules read them.
+fn store_reading(invoice: &mut Invoice, source: &SourceId, reading: &RowReading) {
+    let last_open = invoice.extension.row.as_ref().and_then(|row| row.open);
+    invoice.extension.row = Some(Box::new(Row {
+        source: source.clone(),
+        open: AmountMinor::new(reading.open).ok().or(last_open),
+        remainder: true,
+        counted: Vec::new(),
+        closed_by: None,
+        closing: None,
+    }));
+    let books = invoice.extension.books.get_or_insert_default();
+    books.reading = reading.clone();
+    books.readings = books.readings.saturating_add(1);
+}
+
+/// Returns the last report of the row's remainder as a reading.
+fn reading_of_remainder(invoice: &Invoice, row: &Row) -> RowReading {
+    let raised = invoice.extension.rise.as_ref().map(|rise| rise.open);
+    let open = raised
+        .or(invoice.row_open())
+        .filter(|_| row.closed_by.is_none());
+    RowReading {
+        open: open.map_or(0, AmountMinor::get),
+        sums: None,
+        is_void: open.is_none() && row.closing.is_some_and(|closing| closing.is_void),
+        listed: row.closed_by.as_ref().unwrap_or(&row.counted).clone(),
+        accepted_rise_max: 0,
     }
+}
 
-    /// Whether the row may still replace the bill without a question. A person's total ends that,
-    /// because its other money is that of the bill's customer.
-    fn is_freely_corrected(&self) -> bool {
-        let is_paid = matches!(self.phase, Phase::Paid | Phase::Review(_));
-        let is_by_person = || {
-            let book = &self.account().book;
-            book.stated_total().is_some_and(|total| total.is_by_person)
-        };
-        self.submission.is_none() || (self.is_untouched() && !is_paid && !is_by_person())
-    }
-
-    /// Stores the reading, and the row's name and open amount where older rules read them.
-    fn store_reading(&mut self, source: &SourceId, reading: &RowReading) {
-        let last_open = self.extension.row.as_ref().and_then(|row| row.open);
-        self.extension.row = Some(Box::new(Row {
-            source: source.clone(),
-            open: AmountMinor::new(reading.open).ok().or(last_open),
-            remainder: true,
-            counted: Vec::new(),
-            closed_by: None,
-            closing: None,
-        }));
-        let books = self.extension.books.get_or_insert_default();
-        books.reading = reading.clone();
-        books.readings = books.readings.saturating_add(1);
-    }
-
-    /// Returns the last report of the row's remainder as a reading.
-    fn reading_of_remainder(&self, row: &Row) -> RowReading {
-        let raised = self.extension.rise.as_ref().map(|rise| rise.open);
-        let open = raised
-            .or(self.row_open())
-            .filter(|_| row.closed_by.is_none());
-        RowReading {
-            open: open.map_or(0, AmountMinor::get),
-            sums: None,
-            is_void: open.is_none() && row.closing.is_some_and(|closing| closing.is_void),
-            listed: row.closed_by.as_ref().unwrap_or(&row.counted).clone(),
-            accepted_rise_max: 0,
-        }
-    }
-
-    /// Keeps only the newest debt and total of a journal without any money. Otherwise a row that
-    /// changes every day before its due date would fill it.
-    fn drop_replaced_facts(&mut self) {
-        let Some(journal) = &mut self.extension.journal else {
-            return;
-        };
-        let is_debt = |fact: &Fact| matches!(fact.kind, FactKind::Debt { .. });
-        let is_read = |fact: &Fact| {
-            matches!(&fact.kind, FactKind::Total(total) if total.other == 0)
-                && fact.origin == Origin::Program
-        };
-        if journal.iter().all(|fact| is_debt(fact) || is_read(fact)) {
-            let debt = journal.iter().rfind(|fact| is_debt(fact));
-            let total = journal.iter().rfind(|fact| is_read(fact));
-            *journal = debt.into_iter().chain(total).cloned().collect();
-        }
+/// Keeps only the newest debt and total of a journal without any money. Otherwise a row that
+/// changes every day before its due date would fill it.
+fn drop_replaced_facts(invoice: &mut Invoice) {
+    let Some(journal) = &mut invoice.extension.journal else {
+        return;
+    };
+    let is_debt = |fact: &Fact| matches!(fact.kind, FactKind::Debt { .. });
+    let is_read = |fact: &Fact| {
+        matches!(&fact.kind, FactKind::Total(total) if total.other == 0)
+            && fact.origin == Origin::Program
+    };
+    if journal.iter().all(|fact| is_debt(fact) || is_read(fact)) {
+        let debt = journal.iter().rfind(|fact| is_debt(fact));
+        let total = journal.iter().rfind(|fact| is_read(fact));
+        *journal = debt.into_iter().chain(total).cloned().collect();
     }
 }
 

@@ -16,8 +16,8 @@ use crate::journal::FactKind;
 use crate::ledger::attempt::invoices::check_same_bill;
 use crate::ledger::money::awaited::admit_early_entries;
 use crate::ledger::money::change::change_money;
-use crate::ledger::money::debts::apply_statement;
-use crate::ledger::money::journal::{append_fact, new_fact};
+use crate::ledger::money::debts::{apply_statement, check_owner, is_untouched};
+use crate::ledger::money::journal::{append_fact, check_facts, check_room, new_fact};
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::{InvoiceHandle, UNCHANGED};
@@ -117,18 +117,18 @@ pub(crate) fn report_row(
     if invoice.books().is_some() {
         return Ok(UNCHANGED);
     }
-    invoice.check_owner(Owner::Source)?;
+    check_owner(invoice, Owner::Source)?;
     // An invoice stays with its source. If two databases have an invoice 17 of 80, the
     // payment of one must not pay the other.
     if !has_renamed(cx, &report.source, invoice) && rule!(SourceKeepsItsInvoices) {
-        invoice.check_source(&report.source)?;
+        check_source(invoice, &report.source)?;
     }
-    let follows_row = invoice.follows_row(report)?;
-    let row = invoice.row_after(report, cx.wall_latest());
+    let follows_row = follows_row(invoice, report)?;
+    let row = row_after(invoice, report, cx.wall_latest());
     if invoice.extension.row.as_deref() != Some(&row) {
-        invoice.check_room()?;
+        check_room(invoice)?;
         if !report.closed {
-            invoice.check_room_for_row()?;
+            check_room_for_row(invoice)?;
         }
     }
     let reply = if follows_row {
@@ -171,8 +171,8 @@ fn follow_row(
     report: &ReportRow,
     reply: Reply,
 ) -> Reply {
-    let is_fixed = !invoice.is_untouched() || report.closed;
-    let row = Box::new(invoice.row_after(report, cx.wall_latest()));
+    let is_fixed = !is_untouched(invoice) || report.closed;
+    let row = Box::new(row_after(invoice, report, cx.wall_latest()));
     let known = invoice.extension.row.as_ref();
     let is_news = known != Some(&row) && !ignores(cx, invoice, &row);
     let ends_rise = invoice.extension.rise.is_some() && !report.closed;
@@ -241,81 +241,82 @@ fn ignores(cx: &Context, invoice: &Invoice, row: &Row) -> bool {
     !(is_overpaid || asks_for_loss)
 }
 
-impl Invoice {
-    /// Refuses the report of another table than the invoice's.
-    pub(crate) fn check_source(&self, source: &SourceId) -> Result<(), Rejection> {
-        match self.extension.row.as_ref().map(|row| &row.source) {
-            Some(own) if own != source => Err(invalid(
-                "source",
-                format!("{own}, the table of this invoice"),
-            )),
-            Some(_) | None => Ok(()),
+/// Refuses the report of another table than the invoice's.
+pub(crate) fn check_source(invoice: &Invoice, source: &SourceId) -> Result<(), Rejection> {
+    match invoice.extension.row.as_ref().map(|row| &row.source) {
+        Some(own) if own != source => Err(invalid(
+            "source",
+            format!("{own}, the table of this invoice"),
+        )),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Whether the report's amount is only what remains open, and so must not replace the debt.
+/// That holds for a closed row, and once the invoice has an attempt or an entry. For example,
+/// after an attempt for 80, a row of 50 may count a payment of 30.
+///
+/// In that case it refuses another customer or currency, and another amount while the invoice
+/// has credit notes.
+pub(super) fn follows_row(invoice: &Invoice, report: &ReportRow) -> Result<bool, Rejection> {
+    let is_fixed = !is_untouched(invoice) || report.closed;
+    let Some(known) = invoice.submission.as_ref().filter(|_| is_fixed) else {
+        return Ok(false);
+    };
+    let amount = known.amount;
+    let submit = SubmitInvoice {
+        amount,
+        ..report.submit.clone()
+    };
+    check_same_bill(known, &submit, None)?;
+    if amount != report.submit.amount && invoice.balance().credited > 0 {
+        let bound = "the submitted one until the invoice's credit notes are struck, because the row may count them";
+        return Err(invalid("amount_minor", bound));
+    }
+    Ok(true)
+}
+
+/// Returns the row to store after this report. A closed row keeps its last open amount, which
+/// says whether its payments cover it.
+fn row_after(invoice: &Invoice, report: &ReportRow, now: WallTime) -> Row {
+    let known = invoice.extension.row.as_deref();
+    let submitted = invoice
+        .submission
+        .as_ref()
+        .map(|submission| submission.amount);
+    let counted = counted_ids(report);
+    let source = report.source.clone();
+    let remainder = report.remainder;
+    let last_closing = known.and_then(|row| row.closing);
+    let earlier = last_closing.filter(|_| invoice.has_closed_row());
+    let closing = Closing {
+        at: earlier.map_or(now, |closing| closing.at),
+        is_void: report.void,
+        had_failed: earlier.map_or(invoice.has_failed(), |closing| closing.had_failed),
+    };
+    if report.closed {
+        Row {
+            source,
+            open: known.and_then(|row| row.open),
+            remainder,
+            counted: known.map(|row| row.counted.clone()).unwrap_or_default(),
+            closed_by: Some(counted),
+            closing: Some(closing),
+        }
+    } else {
+        Row {
+            source,
+            open: Some(report.submit.amount).filter(|open| Some(*open) != submitted),
+            remainder,
+            counted,
+            closed_by: None,
+            closing: last_closing,
         }
     }
+}
 
-    /// Whether the report's amount is only what remains open, and so must not replace the debt.
-    /// That holds for a closed row, and once the invoice has an attempt or an entry. For example,
-    /// after an attempt for 80, a row of 50 may count a payment of 30.
-    ///
-    /// In that case it refuses another customer or currency, and another amount while the invoice
-    /// has credit notes.
-    pub(super) fn follows_row(&self, report: &ReportRow) -> Result<bool, Rejection> {
-        let is_fixed = !self.is_untouched() || report.closed;
-        let Some(known) = self.submission.as_ref().filter(|_| is_fixed) else {
-            return Ok(false);
-        };
-        let amount = known.amount;
-        let submit = SubmitInvoice {
-            amount,
-            ..report.submit.clone()
-        };
-        check_same_bill(known, &submit, None)?;
-        if amount != report.submit.amount && self.balance().credited > 0 {
-            let bound = "the submitted one until the invoice's credit notes are struck, because the row may count them";
-            return Err(invalid("amount_minor", bound));
-        }
-        Ok(true)
-    }
-
-    /// Returns the row to store after this report. A closed row keeps its last open amount, which
-    /// says whether its payments cover it.
-    fn row_after(&self, report: &ReportRow, now: WallTime) -> Row {
-        let known = self.extension.row.as_deref();
-        let submitted = self.submission.as_ref().map(|submission| submission.amount);
-        let counted = counted_ids(report);
-        let source = report.source.clone();
-        let remainder = report.remainder;
-        let last_closing = known.and_then(|row| row.closing);
-        let earlier = last_closing.filter(|_| self.has_closed_row());
-        let closing = Closing {
-            at: earlier.map_or(now, |closing| closing.at),
-            is_void: report.void,
-            had_failed: earlier.map_or(self.has_failed(), |closing| closing.had_failed),
-        };
-        if report.closed {
-            Row {
-                source,
-                open: known.and_then(|row| row.open),
-                remainder,
-                counted: known.map(|row| row.counted.clone()).unwrap_or_default(),
-                closed_by: Some(counted),
-                closing: Some(closing),
-            }
-        } else {
-            Row {
-                source,
-                open: Some(report.submit.amount).filter(|open| Some(*open) != submitted),
-                remainder,
-                counted,
-                closed_by: None,
-                closing: last_closing,
-            }
-        }
-    }
-
-    /// Refuses the report of an open row earlier still. A row that gains a late fee every day must
-    /// leave room for its payment or its cancellation.
-    pub(super) fn check_room_for_row(&self) -> Result<(), Rejection> {
-        self.check_facts(FACTS_MAX - FACTS_RESERVED - FACTS_RESERVED / 2)
-    }
+/// Refuses the report of an open row earlier still. A row that gains a late fee every day must
+/// leave room for its payment or its cancellation.
+pub(super) fn check_room_for_row(invoice: &Invoice) -> Result<(), Rejection> {
+    check_facts(invoice, FACTS_MAX - FACTS_RESERVED - FACTS_RESERVED / 2)
 }

@@ -6,7 +6,7 @@
 //! rise is accepted or the row is corrected. An unresolved attempt goes on to its end first.
 
 use super::readings::accept_reading;
-use super::remainders::{check_bounds, counted_ids};
+use super::remainders::{check_bounds, check_source, counted_ids, follows_row};
 use crate::audit::AuditEvent;
 use crate::command::ReportRise;
 use crate::entry::Row;
@@ -15,7 +15,7 @@ use crate::journal::{Fact, FactKind, Origin};
 use crate::ledger::attempt::invoices::check_not_charged;
 use crate::ledger::money::after_attempt::forget_amount_refusals;
 use crate::ledger::money::change::change_money;
-use crate::ledger::money::journal::append_from;
+use crate::ledger::money::journal::{append_from, check_room};
 use crate::ledger::money::requeue::audit_rise;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::context::Context;
@@ -36,11 +36,11 @@ pub(crate) fn report_rise(
 ) -> Result<Reply, Rejection> {
     let report = &command.report;
     check_bounds(report)?;
-    invoice.check_source(&report.source)?;
+    check_source(invoice, &report.source)?;
     if invoice.books().is_some() {
         return Ok(UNCHANGED);
     }
-    if report.closed || invoice.extension.row.is_none() || !invoice.follows_row(report)? {
+    if report.closed || invoice.extension.row.is_none() || !follows_row(invoice, report)? {
         let bound = "set only for an open row whose invoice has an attempt or an entry";
         return Err(invalid("raised", bound));
     }
@@ -56,7 +56,7 @@ pub(crate) fn report_rise(
         let bound = "no higher than before, because the invoice's debt is closed";
         return Err(invalid("amount_minor", bound));
     }
-    if invoice.is_within_limit(&rise) {
+    if is_within_limit(invoice, &rise) {
         take_rise(cx, invoice, rise, Origin::Ledger);
         return Ok(Reply::Corrected);
     }
@@ -99,7 +99,7 @@ pub(crate) fn accept_rise(
     if invoice.unresolved_attempt().is_some() {
         check_not_charged(invoice)?;
     }
-    invoice.check_room()?;
+    check_room(invoice)?;
     match invoice.extension.rise.clone() {
         Some(rise) if !invoice.has_read_sums() => take_rise(cx, invoice, rise, Origin::Operator),
         Some(_) | None => accept_reading(cx, invoice, open),
@@ -118,31 +118,29 @@ fn take_rise(cx: &mut Context, invoice: &mut InvoiceHandle, rise: Box<Rise>, ori
     forget_amount_refusals(cx, invoice, false);
 }
 
-impl Invoice {
-    /// Whether the source's limit accepts the rise.
-    ///
-    /// A row also rises when a deposit that it had counted is lost. So the limit holds only while no
-    /// money is known or can still come: the invoice has no entry and no unresolved attempt, and its
-    /// row has never listed a payment. Accepted rises fill at most half of the journal.
-    fn is_within_limit(&self, rise: &Rise) -> bool {
-        let journal = self.journal();
-        let lists_payment =
-            |row: &Row| !row.counted.is_empty() || row.closed_by.iter().flatten().next().is_some();
-        let shows_money = |fact: &Fact| match &fact.kind {
-            FactKind::Entry(_) => true,
-            FactKind::RowReported(row) | FactKind::RowAssumed(row) => lists_payment(row),
-            FactKind::RiseAccepted(earlier) => !earlier.counted.is_empty(),
-            _ => false,
-        };
-        let first = self
-            .submission
-            .as_ref()
-            .map_or(0, |submission| submission.amount.get());
-        rise.accepted_max > 0
-            && rise.open.get().saturating_sub(first) <= rise.accepted_max
-            && rise.counted.is_empty()
-            && !journal.iter().any(shows_money)
-            && self.unresolved_attempt().is_none()
-            && journal.len() < FACTS_MAX / 2
-    }
+/// Whether the source's limit accepts the rise.
+///
+/// A row also rises when a deposit that it had counted is lost. So the limit holds only while no
+/// money is known or can still come: the invoice has no entry and no unresolved attempt, and its
+/// row has never listed a payment. Accepted rises fill at most half of the journal.
+fn is_within_limit(invoice: &Invoice, rise: &Rise) -> bool {
+    let journal = invoice.journal();
+    let lists_payment =
+        |row: &Row| !row.counted.is_empty() || row.closed_by.iter().flatten().next().is_some();
+    let shows_money = |fact: &Fact| match &fact.kind {
+        FactKind::Entry(_) => true,
+        FactKind::RowReported(row) | FactKind::RowAssumed(row) => lists_payment(row),
+        FactKind::RiseAccepted(earlier) => !earlier.counted.is_empty(),
+        _ => false,
+    };
+    let first = invoice
+        .submission
+        .as_ref()
+        .map_or(0, |submission| submission.amount.get());
+    rise.accepted_max > 0
+        && rise.open.get().saturating_sub(first) <= rise.accepted_max
+        && rise.counted.is_empty()
+        && !journal.iter().any(shows_money)
+        && invoice.unresolved_attempt().is_none()
+        && journal.len() < FACTS_MAX / 2
 }
