@@ -4,6 +4,7 @@
 //! Start at [`Command`], [`Reply`] and [`Rejection`]. The rules are in `billing-leases` and
 //! `billing-core`, to which the paths below `ledger/` in these comments refer.
 
+pub mod addition;
 pub mod audit;
 pub mod books;
 pub mod collection;

@@ -4,6 +4,7 @@ use super::cluster::{
     allow_charges, bootstrap_ledger, bootstrap_named, bootstrap_within, pause_charges,
     pause_provider,
 };
+use crate::addition::Addition;
 use crate::command::{Command, OwnCaller, StateDebt};
 use crate::debt::Owner;
 use crate::journal::Origin;
@@ -21,7 +22,7 @@ use crate::ledger::own_charge::payment::news::{question_shared_id, report_paymen
 use crate::ledger::own_charge::permission::finish::{finish_own_charge, take_permission_back};
 use crate::ledger::own_charge::permission::look_up::{answer_look_up, resolve_by_export};
 use crate::ledger::own_charge::permission::request::Begin;
-use crate::ledger::record::context::{ActContext, Addition};
+use crate::ledger::record::context::ActContext;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::ledger::replay::run_as_released;
 use crate::ledger::replay::upgrade::convert_own_invoices;

@@ -8,12 +8,13 @@
 
 use std::sync::Arc;
 
+use crate::addition::Addition;
 use crate::audit::NotedChange;
 use crate::event_view::{EventEntryView, EventInvoiceView};
 use crate::ids::{InvoiceId, Reference};
 use crate::ledger::Ledger;
 use crate::ledger::own_charge::invoice::events::{all_entries, event_view_of};
-use crate::ledger::record::context::{Addition, ToldChange};
+use crate::ledger::record::context::ToldChange;
 use crate::ledger::record::state::Invoice;
 
 /// An own invoice as it was before the current command.

@@ -3,11 +3,12 @@
 //! An invoice's *phase* is its status without regard to leases and attempts: see [`Phase`].
 
 use super::payments::close_object;
+use crate::addition::Addition;
 use crate::audit::AuditEvent;
 use crate::command::SubmitInvoice;
 use crate::ids::{FencingToken, WallTime};
 use crate::ledger::lease::holders::end_lease_by_command;
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase, Submission};
 use crate::rejection::Rejection;

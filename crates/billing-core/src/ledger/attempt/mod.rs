@@ -7,11 +7,13 @@
 //!
 //! - `attempts.rs` opens and continues attempts.
 //! - `ends.rs` records declines, and withdraws an attempt.
+//! - `causes.rs` reads a decline that names no cause.
 //! - `unsent.rs` keeps the key of an own attempt that was not sent.
 //! - `payments.rs` ties a reported payment to its attempt and its provider object.
 //! - `invoices.rs` stores and closes invoices.
 
 pub(super) mod attempts;
+pub(super) mod causes;
 pub(super) mod ends;
 pub(super) mod invoices;
 pub(super) mod payments;

@@ -3,8 +3,9 @@
 
 use billing_leases::{Attempt, Proof};
 
+use crate::addition::Addition;
 use crate::ids::{AmountMinor, AttemptNumber, Evidence, FencingToken, Reference};
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Charge, Invoice};
 use crate::limits::STRUCK_KEPT_MAX;

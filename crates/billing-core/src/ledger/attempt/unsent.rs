@@ -5,9 +5,10 @@
 
 use billing_leases::{Attempt, Proof};
 
+use crate::addition::Addition;
 use crate::audit::AuditEvent;
 use crate::ids::{AttemptNumber, ClusterTime, Detail, FencingToken};
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::reply::AttemptState;

@@ -7,11 +7,12 @@ use billing_leases::Attempt;
 use super::deferrals::own_due_at;
 use super::matters::{asks_for_total, awaits_payment_for_version, open_matter};
 use super::workers::{Workers, running_workers};
+use crate::addition::Addition;
 use crate::collection::{Collection, PersonReason, UnpaidCause};
 use crate::debt::StopReason;
 use crate::ids::{FencingToken, WallTime};
 use crate::ledger::attempt::attempts::{MANUAL, check_own_charges_allowed};
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::{
     APPLICATION_AWAITED_MS, BEGINS_REFUSED_MS, OTHER_PAYMENT_AWAITED_MS, PENDING_OVERDUE_MS,

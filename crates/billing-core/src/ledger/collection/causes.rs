@@ -9,10 +9,10 @@ use crate::command::{
 };
 use crate::debt::{Owner, StopReason};
 use crate::ids::{IdempotencyKey, InvoiceId, MethodId, WallTime};
+use crate::ledger::attempt::causes::cause_of_code;
 use crate::ledger::money::after_attempt::forget_amount_refusals;
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::older::causes::cause_of_code;
 use crate::ledger::record::state::Invoice;
 use crate::limits::TRIED_METHODS_MAX;
 

@@ -2,11 +2,12 @@
 //!
 //! Claims and every kind of begin read that day beside the due date, so old workers obey it too.
 
+use crate::addition::Addition;
 use crate::collection::Deferral;
 use crate::day::Day;
 use crate::ids::WallTime;
 use crate::ledger::attempt::ends::end_request;
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::{DEFERRAL_DAYS_MAX, DEFERRAL_NOTE_BYTES_MAX};

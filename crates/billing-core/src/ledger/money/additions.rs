@@ -1,7 +1,8 @@
 //! The places at which the money rules of later releases leave those of release 5. Each is one
 //! named branch, so that the rules themselves ask for no release.
 
-use crate::ledger::record::context::{Addition, Context};
+use crate::addition::Addition;
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 
 /// Whether an operator who keeps a part payment of a cancelled invoice leaves the rest cancelled.

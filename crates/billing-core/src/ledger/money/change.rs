@@ -6,18 +6,19 @@ use billing_account::{Account, Question};
 use super::after_attempt::{after_attempt, forget_amount_refusals};
 use super::early_entries::match_early_entries;
 use super::journal::{append_fact, append_from, follow_journal, open_journal};
-use super::one_sum::{adopt_one_sum, is_to_convert};
+use super::one_sum::{adopt_one_sum, lacks_one_sum};
 use super::payers::{answer_payer_questions, asks_about_payer};
 use super::status::{
     MoneyChangeCause, decide_status, is_in_review_for_lost_change, is_stopped_by_loss,
     needs_operator, review_reason,
 };
+use crate::addition::Addition;
 use crate::audit::AuditEvent;
 use crate::journal::{Fact, FactKind, Origin};
 use crate::ledger::attempt::ends::{end_request, withdraw_outdated};
 use crate::ledger::attempt::invoices::close_invoice;
 use crate::ledger::attempt::payments::close_object;
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::CORRECTION_GRACE_MS;
@@ -50,15 +51,19 @@ fn note_late_return(
     }
 }
 
-/// Converts the invoice if that is due, and brings its status in line.
+/// Gives an own invoice the one sum if it lacks that, and brings its status in line.
 pub(crate) fn follow_one_sum(cx: &mut Context, invoice: &mut InvoiceHandle) {
-    if is_to_convert(cx, invoice) {
+    if lacks_one_sum(cx, invoice) {
         change_money(cx, invoice, MoneyChangeCause::Other, |_, _| {});
     }
 }
 
-/// Converts the invoice before a version with this debt is stored, unless that changes no debt.
-pub(crate) fn convert_for_version(cx: &mut Context, invoice: &mut InvoiceHandle, debt: &OwnDebt) {
+/// Gives the invoice the one sum before a version with this debt is stored, unless that changes no debt.
+pub(crate) fn adopt_one_sum_for_version(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    debt: &OwnDebt,
+) {
     if invoice.debt().as_ref() != Some(debt) || invoice.next_debt().is_some() {
         follow_one_sum(cx, invoice);
     }

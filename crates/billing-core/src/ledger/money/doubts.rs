@@ -4,10 +4,11 @@
 use billing_account::{Account, Book, Line};
 
 use super::journal::append_from;
+use crate::addition::Addition;
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, Reference, WallTime};
 use crate::journal::{Doubt, FactKind, Origin};
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::limits::DAY_MS;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use billing_account::{Account, is_correction};
 
 use super::additions::note_correction;
-use super::older::convert_to_journal;
+use super::older::{drop_older_fields, may_have_failed};
 use crate::audit::AuditEvent;
 use crate::command::RecordEntry;
 use crate::entry::VoidReason;
@@ -14,8 +14,10 @@ use crate::journal::{EntryDate, Fact, FactKind, Origin, Posting};
 use crate::ledger::attempt::payments::{return_to_own_attempt, strike_charge};
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::Phase;
 use crate::ledger::record::state::{Charge, Invoice};
 use crate::limits::{ENTRIES_MAX, FACTS_MAX, FACTS_RESERVED, STRUCK_KEPT_MAX};
+use crate::order::SuspendedSchedule;
 use crate::rejection::{Bound, Rejection, invalid};
 use crate::reply::{Alarm, ReviewReason};
 
@@ -56,11 +58,25 @@ pub(crate) fn audit_entry(cx: &mut Context, invoice: &Invoice, entry: &Posting) 
     cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
 }
 
-/// Returns the stored journal. The first call stores what followed from the older fields, so a
-/// rule must make it before it changes the debt, a payment, the phase or an attempt.
+/// Returns the stored journal. The first call stores what follows from the record's fields, so a rule
+/// must make it before it changes the debt, a payment, the phase or an attempt.
 pub(crate) fn open_journal(invoice: &mut Invoice) -> &mut Vec<Fact> {
     if !invoice.has_journal() {
-        convert_to_journal(invoice);
+        let journal = invoice.journal().into_owned();
+        // A review without a journal has suspended no schedule.
+        let mut was_failed =
+            matches!(invoice.phase, Phase::Review(_)) && is_declined_for_good(invoice);
+        if invoice.has_older_money() {
+            was_failed |= may_have_failed(invoice);
+            drop_older_fields(invoice);
+        }
+        if was_failed {
+            invoice.extension.suspended = Some(Box::new(SuspendedSchedule {
+                was_failed,
+                ..SuspendedSchedule::default()
+            }));
+        }
+        invoice.extension.journal = Some(journal);
     }
     invoice.extension.journal.get_or_insert_default()
 }
@@ -235,4 +251,15 @@ pub(crate) fn raise_alarm(
 pub(super) fn note_money_in(cx: &mut Context, invoice: &Invoice, payment: &Reference) {
     let payment = (invoice.id.clone(), payment.clone());
     cx.effects.money_in.push(payment);
+}
+
+/// Whether the newest attempt was declined for good.
+pub(super) fn is_declined_for_good(invoice: &Invoice) -> bool {
+    let newest = invoice
+        .slot
+        .attempts()
+        .iter()
+        .rfind(|attempt| attempt.terms.is_some());
+    let decline = newest.and_then(|attempt| attempt.decline.as_ref());
+    decline.is_some_and(|decline| !decline.retryable && invoice.retries > 0)
 }

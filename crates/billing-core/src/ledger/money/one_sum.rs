@@ -3,23 +3,26 @@
 use billing_account::Question;
 
 use super::journal::{append_from, new_fact, open_journal};
-use super::older::one_sum::{add_waiver, count_waiting_total, explain_refunds, open_sum};
+use super::older::one_sum::{count_accepted_version, count_waiting_total};
+use super::waivers::{add_waiver, explain_refunds};
+use crate::addition::Addition;
 use crate::entry::EntryKind;
 use crate::journal::{Fact, FactKind, Origin};
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
+use billing_account::Account;
 
-pub(super) fn is_to_convert(cx: &Context, invoice: &Invoice) -> bool {
+pub(super) fn lacks_one_sum(cx: &Context, invoice: &Invoice) -> bool {
     cx.has(Addition::OneSum)
         && invoice.has_own_charges()
         && invoice.submission.is_some()
         && !invoice.has_one_sum()
 }
 
-/// Converts the invoice if that is due. The caller must then decide its status.
+/// Gives an own invoice the one sum, if it lacks that. The caller must then decide its status.
 pub(super) fn adopt_one_sum(cx: &mut Context, invoice: &mut InvoiceHandle) {
-    if !is_to_convert(cx, invoice) {
+    if !lacks_one_sum(cx, invoice) {
         return;
     }
     let old = (!is_read_alike(invoice)).then(|| invoice.account());
@@ -32,47 +35,12 @@ pub(super) fn adopt_one_sum(cx: &mut Context, invoice: &mut InvoiceHandle) {
     let Some(old) = old else {
         return;
     };
-    let is_cancelled = old.book.cancellation.is_some();
-    if is_cancelled || old.book.accepted.is_some() {
-        // A cancellation gave up any later total.
-        if is_cancelled {
-            count_waiting_total(cx, invoice);
-        }
-        // The waiver has no place among the earlier facts, so their refunds must not depend on it.
-        if old.asked(Question::RefundPurpose).next().is_none() {
-            // Gifts above the whole debt are what a later credit note has explained.
-            let gifts = old
-                .balance
-                .refunded
-                .saturating_sub(old.purposes.by_dates.total());
-            let new = invoice.account();
-            let returned = if gifts > old.sums.whole {
-                &new.purposes.most
-            } else {
-                &old.purposes.by_dates
-            };
-            explain_refunds(cx, invoice, &old, returned);
-        }
-        let kept = invoice.change().extension.kept_before_return.take();
-        let kept = kept.map_or(0, |kept| kept.min(old.sums.whole));
-        let whole = invoice.account().sums.whole;
-        let mut owed = old.balance.owed.max(kept);
-        // Only a person keeps an excess.
-        if old.book.accepted.is_none() {
-            owed = owed.min(whole);
-        }
-        add_waiver(cx, invoice, whole.cast_signed() - owed.cast_signed());
+    if old.book.cancellation.is_some() || old.book.accepted.is_some() {
+        waive_earlier_decision(cx, invoice, &old);
     }
-    let mut permitted = old.balance.due;
-    let open = open_sum(invoice);
-    if invoice.is_version_accepted() && count_waiting_total(cx, invoice) {
-        // A person has billed or refunded the difference, so it changes no open sum.
-        let new = invoice.account();
-        explain_refunds(cx, invoice, &new, &new.purposes.most);
-        add_waiver(cx, invoice, open_sum(invoice) - open);
-        // After a return, that version has stopped all charges.
-        permitted = 0;
-    }
+    // After a return, an accepted version has stopped all charges.
+    let is_stopped = invoice.is_version_accepted() && count_accepted_version(cx, invoice);
+    let permitted = if is_stopped { 0 } else { old.balance.due };
     if invoice.balance().due > permitted {
         let changed = FactKind::RulesChanged {
             due: permitted,
@@ -82,20 +50,48 @@ pub(super) fn adopt_one_sum(cx: &mut Context, invoice: &mut InvoiceHandle) {
     }
 }
 
-/// Whether the invoice has no question, no waiting version, and no fact that the rules of release 7
-/// read in another way.
+/// Records what a cancellation or an accepted sum from before the one sum has given up. An application
+/// may cancel its invoice before the first Begin, or take one over from an operator.
+fn waive_earlier_decision(cx: &mut Context, invoice: &mut InvoiceHandle, old: &Account) {
+    // A cancellation gave up any later total.
+    if old.book.cancellation.is_some() && invoice.next_debt().is_some() {
+        count_waiting_total(cx, invoice);
+    }
+    // The waiver has no place among the earlier facts, so their refunds must not depend on it.
+    if old.asked(Question::RefundPurpose).next().is_none() {
+        // Gifts above the whole debt are what a later credit note has explained.
+        let gifts = old
+            .balance
+            .refunded
+            .saturating_sub(old.purposes.by_dates.total());
+        let new = invoice.account();
+        let returned = if gifts > old.sums.whole {
+            &new.purposes.most
+        } else {
+            &old.purposes.by_dates
+        };
+        explain_refunds(cx, invoice, old, returned);
+    }
+    let kept = invoice.change().extension.kept_before_return.take();
+    let kept = kept.map_or(0, |kept| kept.min(old.sums.whole));
+    let whole = invoice.account().sums.whole;
+    let mut owed = old.balance.owed.max(kept);
+    // Only a person keeps an excess.
+    if old.book.accepted.is_none() {
+        owed = owed.min(whole);
+    }
+    add_waiver(cx, invoice, whole.cast_signed() - owed.cast_signed());
+}
+
+/// Whether the invoice has no question, no waiting version, and no fact that the sums of a
+/// worker's invoice read in another way.
 pub(crate) fn is_read_alike(invoice: &Invoice) -> bool {
-    let is_read_alike = |fact: &Fact| match &fact.kind {
+    let is_alike = |fact: &Fact| match &fact.kind {
         FactKind::Cancelled { .. } | FactKind::Accepted { .. } => false,
         FactKind::Entry(posting) => !matches!(posting.kind, EntryKind::Refund { .. }),
         _ => true,
     };
     !matches!(invoice.phase, Phase::Review(_))
         && invoice.next_debt().is_none()
-        && invoice
-            .extension
-            .journal
-            .iter()
-            .flatten()
-            .all(is_read_alike)
+        && invoice.extension.journal.iter().flatten().all(is_alike)
 }

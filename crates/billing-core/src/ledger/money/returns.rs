@@ -8,12 +8,13 @@ use super::journal::{
     append_fact, audit_entry, check_entry_limit, check_room, new_fact, open_journal, posting_of,
 };
 use super::status::MoneyChangeCause;
+use crate::addition::Addition;
 use crate::audit::AuditEvent;
 use crate::command::{PaymentNews, RecordEntry, ReportOnPayment};
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, Detail, Evidence, FencingToken, Reference};
 use crate::journal::{DisputeStage, Doubt, Fact, FactKind, Origin, Posting};
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::money::Money;
 use crate::rejection::{Rejection, invalid};

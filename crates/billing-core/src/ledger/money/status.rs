@@ -3,7 +3,7 @@
 use billing_account::{Account, Question};
 
 use super::additions::count_excess_alarm;
-use super::journal::{append_from, new_fact, raise_alarm};
+use super::journal::{append_from, is_declined_for_good, new_fact, raise_alarm};
 use super::older::status::{MoneyChangeCauseV4, decide_by_balance_v4};
 use crate::audit::AuditEvent;
 use crate::collection::UnpaidCause;
@@ -49,17 +49,6 @@ pub(super) fn is_stopped_by_loss(invoice: &Invoice) -> bool {
 fn had_failed(invoice: &Invoice) -> bool {
     let closing = invoice.extension.row.as_ref().and_then(|row| row.closing);
     closing.is_some_and(|closing| closing.had_failed)
-}
-
-/// Whether the newest attempt was declined for good.
-fn is_declined_for_good(invoice: &Invoice) -> bool {
-    let newest = invoice
-        .slot
-        .attempts()
-        .iter()
-        .rfind(|attempt| attempt.terms.is_some());
-    let decline = newest.and_then(|attempt| attempt.decline.as_ref());
-    decline.is_some_and(|decline| !decline.retryable && invoice.retries > 0)
 }
 
 /// Whether workers must wait for an operator: the invoice has failed, was charged, or has lost
@@ -356,9 +345,9 @@ pub(crate) fn review_reason(invoice: &Invoice, account: &Account) -> Option<Revi
 
 /// Whether an operator must decide about the money of this invoice.
 pub(crate) fn needs_review(invoice: &Invoice) -> bool {
-    if invoice.has_journal() {
-        review_reason(invoice, &invoice.account()).is_some()
-    } else {
+    if invoice.has_older_money() {
         invoice.review_reason_v4(&invoice.balance_v4()).is_some()
+    } else {
+        review_reason(invoice, &invoice.account()).is_some()
     }
 }

@@ -1,9 +1,10 @@
 //! Remembers which audit records have own payments whose ids the leader has not checked. `apply`
 //! compares no ids itself, because it reads no archive.
 
+use crate::addition::Addition;
 use crate::audit::AuditEvent;
 use crate::ids::{Evidence, FencingToken, Reference};
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::state::Invoice;
 use crate::payment_check::UncheckedPayments;
 use crate::reply::Reply;

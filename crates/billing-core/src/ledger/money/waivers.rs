@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use billing_account::Account;
+use billing_account::{Account, Line, Returned};
 
-use super::journal::append_from;
+use super::journal::{append_from, new_fact, open_journal};
 use crate::ids::Reference;
 use crate::journal::{Fact, FactKind, Origin, Waiver};
 use crate::ledger::record::context::Context;
@@ -56,4 +56,47 @@ fn account_lacking_waiver(invoice: &Invoice) -> Option<Arc<Account>> {
 /// Whether the cancellation may be a late repeat, which an operator's cancellation confirms.
 pub(super) fn asks_about_cancellation(invoice: &Invoice) -> bool {
     account_lacking_waiver(invoice).is_some_and(|account| account.sums.uncollected() > 0)
+}
+
+/// Stores what each refund of `account` has returned, unless an earlier answer still holds.
+pub(super) fn explain_refunds(
+    cx: &Context,
+    invoice: &mut InvoiceHandle,
+    account: &Account,
+    by: &Returned,
+) {
+    let purposes = &account.purposes;
+    let lacks_answer = |line: &&Line| {
+        line.explained.is_none() || purposes.least.by(line) != purposes.most.by(line)
+    };
+    for line in account.book.refunds().filter(lacks_answer) {
+        let refund = line.id().clone();
+        let returned = by.by(line);
+        append_from(
+            cx,
+            Origin::Ledger,
+            invoice,
+            FactKind::RefundExplained { refund, returned },
+        );
+    }
+}
+
+/// Adds the waiver for a decision from before the one sum. That of a cancellation has its date, and is undone
+/// with it.
+pub(super) fn add_waiver(cx: &Context, invoice: &mut InvoiceHandle, amount: i64) {
+    let account = invoice.account();
+    let kept = account.received().next().filter(|_| amount < 0);
+    let mut fact = new_fact(
+        cx,
+        invoice,
+        waiver(&account, amount, kept.map(|line| line.id())),
+    );
+    fact.origin = Origin::EarlierRelease;
+    if let Some(cancellation) = account.book.cancellation {
+        fact.origin = Origin::Ledger;
+        fact.recorded_at = cancellation.at;
+    } else if amount == 0 {
+        return;
+    }
+    open_journal(invoice.change()).push(fact);
 }

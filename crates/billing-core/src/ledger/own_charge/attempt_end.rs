@@ -3,6 +3,7 @@
 
 use billing_leases::{Attempt, Proof};
 
+use crate::addition::Addition;
 use crate::audit::AuditEvent;
 use crate::command::{OwnRetry, Resolution};
 use crate::ids::{AttemptNumber, Evidence, FencingToken, RetryInMs};
@@ -10,7 +11,7 @@ use crate::ledger::attempt::ends::NextAttempt;
 use crate::ledger::attempt::invoices::close_invoice;
 use crate::ledger::money::after_attempt::reopen_contradicted_attempt;
 use crate::ledger::money::attempt_end::end_without_charge;
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase, backoff_ms};
 use crate::reply::{AttemptState, ReviewReason};

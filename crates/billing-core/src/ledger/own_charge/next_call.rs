@@ -3,9 +3,10 @@
 
 use billing_leases::Attempt;
 
+use crate::addition::Addition;
 use crate::ids::WallTime;
 use crate::ledger::collection::case::needs_person;
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::state::Invoice;
 use crate::limits::CALL_AGAIN_MS_MAX;
 use crate::own_charge::OwnChargeState;

@@ -4,6 +4,7 @@
 //!   the same for a record from the disk, and `newest.rs` lists the newest invoices.
 //! - `own_charge.rs` returns what an application and the leader ask about own charges.
 //! - `money.rs` and `next_step.rs` say what readers see of an invoice's money, and what a person must do.
+//!   `older.rs` does so for a record of releases 1 to 4.
 //! - `collection.rs` lists the invoices by who must act next.
 //! - `report.rs`, `period.rs`, `ages.rs` and `workload.rs` return the sums of the whole ledger.
 
@@ -13,6 +14,7 @@ mod collection;
 mod money;
 mod newest;
 mod next_step;
+mod older;
 mod own_charge;
 pub(super) mod period;
 pub(super) mod reads;

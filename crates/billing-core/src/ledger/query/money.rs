@@ -3,6 +3,8 @@
 
 use billing_account::{Account, Line, Question, standing_facts};
 
+use super::older::{next_step_v4, stop_reason_v4};
+use crate::addition::Addition;
 use crate::debt::{InvoiceNextStep, NextStepKind, StopReason};
 use crate::entry::{Balance, EntryKind, EntryView, VoidReason};
 use crate::ids::{InvoiceId, Reference};
@@ -13,11 +15,9 @@ use crate::ledger::money::additions::takes_totals;
 use crate::ledger::money::returns::dispute_stage;
 use crate::ledger::own_charge::payment::questions::is_own_excess_unsure;
 use crate::ledger::own_charge::payment::reversals::is_only_implied;
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::row::highest_accepted;
 use crate::ledger::record::state::{Invoice, Phase};
-use crate::ledger::replay::release_4::next_step::next_step_v4;
-use crate::ledger::replay::release_4::rebalance::stop_reason_v4;
 use crate::ledger::worker::rows::missing_total::hides_excess;
 use crate::ledger::worker::rows::readings::books_view;
 use crate::release::JOURNAL;
@@ -33,15 +33,14 @@ pub(crate) struct MoneyView {
     pub journal: Option<JournalView>,
 }
 
-/// A record without a journal keeps its sums. Once the upgrade is finished, it also shows what
-/// an operator can undo or correct.
+/// A record with older money keeps its sums. From release 5 on, it also shows what an operator can undo
+/// or correct.
 pub(super) fn money_view(ledger: &Ledger, invoice: &Invoice) -> MoneyView {
-    let account = (ledger.cx.release >= JOURNAL).then(|| invoice.account());
-    let journal = account
-        .as_ref()
-        .map(|account| ledger.journal_view(invoice, account));
-    match account {
-        Some(account) if invoice.has_journal() => MoneyView {
+    let account = invoice.account();
+    let has_journals = ledger.cx.release >= JOURNAL;
+    let journal = has_journals.then(|| ledger.journal_view(invoice, &account));
+    if !invoice.has_older_money() {
+        return MoneyView {
             balance: ledger.shown_balance(invoice, &account),
             entries: account.entry_views(),
             is_cancelled: account.book.cancellation.is_some() || account.is_void(),
@@ -50,23 +49,22 @@ pub(super) fn money_view(ledger: &Ledger, invoice: &Invoice) -> MoneyView {
                 .or(invoice.extension.stop_reason),
             next_step: ledger.shown_step(invoice, &account),
             journal,
-        },
-        _ => {
-            let mut entries = invoice.entry_views_v4();
-            let converted = account.iter().flat_map(|account| account.entry_views());
-            for (entry, converted) in entries.iter_mut().zip(converted) {
-                entry.void = converted.void;
-                entry.is_typed = converted.is_typed;
-            }
-            MoneyView {
-                balance: invoice.balance_v4(),
-                entries,
-                is_cancelled: invoice.is_cancelled_v4(),
-                stop_reason: stop_reason_v4(invoice),
-                next_step: next_step_v4(ledger, invoice),
-                journal,
-            }
+        };
+    }
+    let mut entries = invoice.entry_views_v4();
+    if has_journals {
+        for (entry, converted) in entries.iter_mut().zip(account.entry_views()) {
+            entry.void = converted.void;
+            entry.is_typed = converted.is_typed;
         }
+    }
+    MoneyView {
+        balance: invoice.balance_v4(),
+        entries,
+        is_cancelled: invoice.is_cancelled_v4(),
+        stop_reason: stop_reason_v4(invoice),
+        next_step: next_step_v4(ledger, invoice),
+        journal,
     }
 }
 

@@ -3,6 +3,7 @@
 
 use billing_account::{Account, Question};
 
+use super::older::next_step_v4;
 use crate::debt::{InvoiceNextStep, NextStepKind};
 use crate::ledger::Ledger;
 use crate::ledger::collection::matters::asks_for_total;
@@ -11,17 +12,19 @@ use crate::ledger::money::next_step::{
     step, step_about_entry, step_about_lost_change, step_about_overpayment, step_outside_review,
 };
 use crate::ledger::record::state::{Invoice, Phase};
-use crate::ledger::replay::release_4::next_step::next_step_v4;
 use crate::ledger::sharing::candidates::offers_of;
 use crate::ledger::worker::rows::missing_total::{hides_excess, needs_total};
 
 /// Returns the next step of [`money_view`].
 pub(super) fn next_step_for_readers(ledger: &Ledger, invoice: &Invoice) -> Option<InvoiceNextStep> {
-    if invoice.has_journal() {
-        ledger.shown_step(invoice, &invoice.account())
-    } else {
-        next_step_v4(ledger, invoice)
+    if invoice.has_older_money() {
+        return next_step_v4(ledger, invoice);
     }
+    // A scan meets mostly such invoices, and builds no account for them.
+    if !invoice.has_journal() && invoice.is_open() && !invoice.awaits_debt() {
+        return None;
+    }
+    ledger.shown_step(invoice, &invoice.account())
 }
 
 impl Ledger {

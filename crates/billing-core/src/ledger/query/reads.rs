@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use super::money::money_view;
+use crate::addition::Addition;
 use crate::audit::{AuditEvent, AuditRecord, ChainHash};
 use crate::collection::CollectionView;
 use crate::command::ProviderAccount;
@@ -19,7 +20,7 @@ use crate::ledger::collection::case::case_of;
 use crate::ledger::collection::workers::running_workers;
 use crate::ledger::lease::holders::lease_view;
 use crate::ledger::own_charge::invoice::view::own_charge_view;
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::ledger::tables::index::is_listed;
 use crate::ledger::tables::listing::{Group, Listing, SearchKey};

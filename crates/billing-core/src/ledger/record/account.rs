@@ -7,33 +7,64 @@ use std::sync::Arc;
 
 use billing_account::{Account, OtherMoneyChange, movements, other_money_changes};
 
+use super::state::implied_fact;
 use super::state::{Invoice, Phase};
 use crate::currency::Currency;
 use crate::entry::{Balance, EntryView};
 use crate::ids::AmountMinor;
 use crate::journal::{Fact, FactKind};
 use crate::journal_view::Movement;
+use crate::reply::ReviewReason;
 
 impl Invoice {
     /// Whether the invoice's balance decides its status. Until then its attempts do.
     pub(crate) fn has_balance(&self) -> bool {
-        self.has_journal() || self.has_entries_v4()
+        self.has_journal() || self.extension.entries.is_some()
+    }
+
+    /// Whether the record has no journal, and more than a debt to say about its money. Only `older/`
+    /// can then read it. An earlier release has stored it, or it comes from a row.
+    pub(crate) fn has_older_money(&self) -> bool {
+        if self.has_journal() {
+            return false;
+        }
+        let extension = &self.extension;
+        extension.entries.is_some()
+            || extension.decision.is_some()
+            || extension.gap.is_some()
+            || extension.kept_payments.is_some()
+            || extension.row.is_some()
+            || extension.sharing.is_some()
+            || (self.submission.is_some() && extension.stated.is_none())
+            || !self.charges.is_empty()
+            || self
+                .notes
+                .as_ref()
+                .is_some_and(|notes| !notes.struck.is_empty())
+            || self.is_settled()
+            || self.phase == Phase::Review(ReviewReason::WasCancelled)
+            || self.has_withdrawn_attempt()
     }
 
     pub(crate) fn balance(&self) -> Balance {
         if self.has_journal() {
-            self.account().balance
-        } else {
-            self.balance_v4()
+            return self.account().balance;
         }
+        if self.has_older_money() {
+            return self.balance_v4();
+        }
+        let mut balance = Balance::default();
+        balance.owed = self.submission.as_ref().map_or(0, |debt| debt.amount.get());
+        balance.due = balance.owed;
+        balance
     }
 
     /// Returns the entries as clients see them, the oldest first.
     pub(crate) fn entry_views(&self) -> Vec<EntryView> {
-        if self.has_journal() {
-            self.account().entry_views()
-        } else {
+        if self.has_older_money() {
             self.entry_views_v4()
+        } else {
+            self.account().entry_views()
         }
     }
 
@@ -41,7 +72,7 @@ impl Invoice {
         if self.has_journal() {
             self.account().book.cancellation.is_some()
         } else {
-            self.is_cancelled_v4()
+            self.has_older_money() && self.is_cancelled_v4()
         }
     }
 
@@ -50,7 +81,7 @@ impl Invoice {
         if self.has_journal() {
             self.account().has_lost_money()
         } else {
-            self.has_lost_money_v4()
+            self.has_older_money() && self.has_lost_money_v4()
         }
     }
 
@@ -63,18 +94,25 @@ impl Invoice {
         self.extension.journal.is_some()
     }
 
-    /// Whether the invoice has the sums of `own_sum.rs`. Cheaper than the account.
+    /// Whether the invoice has the one sum of an own invoice. Cheaper than the account.
     pub(crate) fn has_one_sum(&self) -> bool {
         let mut journal = self.extension.journal.iter().flatten();
         journal.any(|fact| matches!(fact.kind, FactKind::OneSum))
     }
 
-    /// Returns the stored journal, or else the record's conversion to a journal.
+    /// Returns the stored journal, or else the one with which the record would begin.
     pub(crate) fn journal(&self) -> Cow<'_, [Fact]> {
         match &self.extension.journal {
             Some(journal) => Cow::Borrowed(journal),
-            None => Cow::Owned(self.first_journal()),
+            None if self.has_older_money() => Cow::Owned(self.older_journal()),
+            None => self.debt_fact().into_iter().collect(),
         }
+    }
+
+    /// Returns the first fact of a journal: the debt as it stands, if one is stated.
+    pub(super) fn debt_fact(&self) -> Option<Fact> {
+        let amount = self.submission.as_ref()?.amount;
+        Some(implied_fact(FactKind::Debt { amount }))
     }
 
     pub(crate) fn account(&self) -> Arc<Account> {

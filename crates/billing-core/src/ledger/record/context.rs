@@ -7,6 +7,7 @@ use billing_leases::{Now, SessionTable, Settings};
 use serde::{Deserialize, Serialize};
 
 use super::audit_log::AuditLog;
+use crate::addition::Addition;
 use crate::audit::{AuditEvent, RecordFields};
 use crate::day::Day;
 use crate::extension::LedgerExtension;
@@ -20,10 +21,6 @@ use crate::limits::{
     DOUBT_BACKOFF_MS_MIN, LEASES_PER_SESSION_MAX, RETRIES_MAX, RETRY_BACKOFF_MS_MAX,
     RETRY_BACKOFF_MS_MIN, SESSIONS_ENDED_MAX, SESSIONS_OPEN_MAX, WAITERS_PER_INVOICE_MAX,
     WAITERS_PER_SESSION_MAX,
-};
-use crate::release::{
-    BALANCES, DEBTS, EVENTS, JOURNAL, LATER_NEWS, NEXT_CALLS, ONE_SUM, OUTAGES, OWN_PAYMENTS,
-    TOTALS, UNNAMED_PAYMENTS,
 };
 use crate::reply::{Alarm, ArchivedAudit};
 use crate::rule;
@@ -129,26 +126,7 @@ impl Context {
 
     /// Whether the release in use has this feature.
     pub(crate) fn has(&self, addition: Addition) -> bool {
-        let since = match addition {
-            Addition::AbsentWaiters | Addition::AgedRefusals => DEBTS,
-            Addition::Archive => 2,
-            Addition::Collection => JOURNAL,
-            Addition::ClosingObjects | Addition::CustomerAttempts => BALANCES,
-            Addition::DeclineWindows | Addition::LowerRequests => JOURNAL,
-            Addition::GradualAuditArchiving => JOURNAL,
-            Addition::ExcessAlarms | Addition::FailedRefunds | Addition::MissingMethods => TOTALS,
-            Addition::OwedAfterCancellation | Addition::SlipDates => TOTALS,
-            Addition::ChangedDebtsWait | Addition::DeferredQuestions => OWN_PAYMENTS,
-            Addition::LateReturns | Addition::OwnPayments => OWN_PAYMENTS,
-            Addition::KeptPayments | Addition::LateDeclines | Addition::StoredOwners => DEBTS,
-            Addition::Events => EVENTS,
-            Addition::LaterNews => LATER_NEWS,
-            Addition::NextCalls => NEXT_CALLS,
-            Addition::OneSum => ONE_SUM,
-            Addition::RefusedBegins => OUTAGES,
-            Addition::GuessedAmounts | Addition::UnnamedPayments => UNNAMED_PAYMENTS,
-        };
-        self.release >= since
+        self.release >= addition.release()
     }
 }
 
@@ -320,69 +298,4 @@ impl Context {
             configured
         }
     }
-}
-
-/// A feature that a later release has added to a shared rule. [`Ledger::has`] says whether it is
-/// switched on.
-#[derive(Clone, Copy)]
-pub(crate) enum Addition {
-    /// A waiter whose client disconnects can return to its place in the queue.
-    AbsentWaiters,
-    /// A repeated `HeldByOther` names the time that the holder has left now.
-    AgedRefusals,
-    /// Old invoices and audit records move to the disk.
-    Archive,
-    /// Any overpayment of the customer stops an invoice whose debt has changed.
-    ChangedDebtsWait,
-    /// Workers cancel the provider objects that an invoice no longer needs.
-    ClosingObjects,
-    /// The ledger says how each invoice gets paid, and announces that one needs a person.
-    Collection,
-    /// A gate cannot open an attempt with the terms of a customer attempt.
-    CustomerAttempts,
-    /// The card networks' limits count recent declines, and no schedule ends a caller's retries.
-    DeclineWindows,
-    /// A deferred invoice stays listed while it is held, or asks for its total.
-    DeferredQuestions,
-    /// The end of a need has an audit record, and so has every change of an own invoice.
-    Events,
-    /// The alarms about money in excess have a count of their own.
-    ExcessAlarms,
-    /// A failed refund needs a person.
-    FailedRefunds,
-    /// After an upgrade has lowered their bound, audit records leave the memory a few at a time.
-    GradualAuditArchiving,
-    /// Each guess at an own payment's amount is a question, and a person can correct it.
-    GuessedAmounts,
-    /// A cancellation stores which payments the merchant keeps.
-    KeptPayments,
-    /// The decline of a withdrawn or pending attempt sets the retry schedule.
-    LateDeclines,
-    /// A cancelled invoice needs a person if a payment that it has kept goes back.
-    LateReturns,
-    /// The ledger takes reversals, second ids and news before its invoice, names the cause of each
-    /// question about an own payment, and loses no news.
-    LaterNews,
-    /// After a decline, a job may lower the debt that its request has stated.
-    LowerRequests,
-    /// An application's invoice that lacks a payment method needs a person before its first attempt.
-    MissingMethods,
-    /// The state of an own invoice says when to call again, and whether a person is needed.
-    NextCalls,
-    /// An own invoice has one sum, and a version's total counts at once.
-    OneSum,
-    /// An operator can keep each late payment of a cancelled invoice, up to its total.
-    OwedAfterCancellation,
-    /// An own attempt follows its holders and keeps its key after "not sent", a refused Begin uses
-    /// up its request id, and no report that contradicts a payment is dropped.
-    OwnPayments,
-    /// A refused Begin counts as a call, and an invoice whose calls stay refused needs a person.
-    RefusedBegins,
-    /// The quick correction of a slip counts on the slip's date.
-    SlipDates,
-    /// Recording a payment also stores the owner of an invoice that an earlier release has created.
-    StoredOwners,
-    /// The ledger asks whether a payment without an id is one that it knows by its id, and an
-    /// attempt can claim the payment that a look-up has given to an earlier one.
-    UnnamedPayments,
 }

@@ -71,7 +71,8 @@ impl InvoiceHandle {
 impl Invoice {
     /// Returns the owner and the revision of the debt, or None if it was never submitted.
     pub(crate) fn stated(&self) -> Option<Stated> {
-        self.extension.stated.or_else(|| self.stated_by_release_3())
+        let inferred = || self.submission.as_ref().map(|_| self.stated_by_release_3());
+        self.extension.stated.or_else(inferred)
     }
 
     /// Returns who may correct the debt, or None if it was never submitted.

@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use billing_leases::{HostFields, Slot};
 
+use super::context::Context;
 use super::state::{Invoice, Phase};
+use crate::addition::Addition;
 use crate::ids::InvoiceId;
 use crate::ledger::tables::listing::{CustomerKeys, Listing};
 use crate::rejection::Rejection;
@@ -50,9 +52,11 @@ impl InvoiceHandle {
     }
 
     /// Builds an empty record for an id that has none.
-    pub(crate) fn blank(id: &InvoiceId) -> Self {
+    pub(crate) fn blank(cx: &Context, id: &InvoiceId) -> Self {
+        let mut invoice = Invoice::new(id.clone());
+        invoice.is_new = cx.has(Addition::OneSum);
         Self {
-            invoice: Arc::new(Invoice::new(id.clone())),
+            invoice: Arc::new(invoice),
             changed: Some(KeysBefore::default()),
             is_blank: true,
         }

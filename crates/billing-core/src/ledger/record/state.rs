@@ -17,6 +17,7 @@ use crate::ids::{
     AccountId, AmountMinor, AttemptNumber, ClusterTime, CustomerId, Detail, FencingToken,
     IdempotencyKey, InvoiceId, ObjectId, Priority, ProviderId, Reference, WallTime,
 };
+use crate::journal::{Fact, FactKind, Origin};
 use crate::ledger::tables::listing::Listing;
 use crate::rejection::Rejection;
 use crate::reply::{InvoiceStatus, ReviewReason};
@@ -75,6 +76,9 @@ pub struct Invoice {
     /// The number of the last apply that changed this record.
     #[serde(skip)]
     pub(crate) touched: u64,
+    /// For `assert_is_older`: this node has created the record under release 8 or later.
+    #[serde(skip)]
+    pub(crate) is_new: bool,
 }
 
 /// The extensions of an invoice and of its attempts. Snapshots, the archive and the state hash keep
@@ -235,6 +239,7 @@ impl Invoice {
             is_changing: false,
             account_cache: AccountCache::default(),
             touched: 0,
+            is_new: false,
         }
     }
 
@@ -467,4 +472,15 @@ impl Invoice {
 pub(crate) fn backoff_ms(min: u64, max: u64, times: u32) -> u64 {
     min.saturating_mul(1_u64.checked_shl(times).unwrap_or(u64::MAX))
         .min(max)
+}
+
+/// Builds a fact that follows from a record's fields, and that no command has told. Such a fact has
+/// the origin `EarlierRelease`, also on a new invoice.
+pub(super) fn implied_fact(kind: FactKind) -> Fact {
+    Fact {
+        kind,
+        origin: Origin::EarlierRelease,
+        recorded_at: None,
+        status: InvoiceStatus::Pending,
+    }
 }

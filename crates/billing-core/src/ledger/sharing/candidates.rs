@@ -8,6 +8,7 @@
 //!
 //! In this file, `holder` is the invoice on which a payment is recorded, and not a lease holder.
 
+use crate::addition::Addition;
 use crate::command::{RecordCustomerPayment, RecordMoney};
 use crate::debt::SharedPayment;
 use crate::entry::EntryKind;
@@ -19,7 +20,7 @@ use crate::ledger::money::change::change_money;
 use crate::ledger::money::entries::{check_entry, record_entry};
 use crate::ledger::money::payers::is_new_of_other_customer;
 use crate::ledger::money::status::MoneyChangeCause;
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::shares::RecordedPayment;
 use crate::ledger::record::state::Invoice;

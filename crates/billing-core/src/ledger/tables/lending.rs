@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use super::index::index_entries;
 use super::listing::{CustomerKeys, Listing};
+use crate::addition::Addition;
 use crate::command::Command;
 use crate::ids::{Actor, InvoiceId};
 use crate::ledger::Ledger;
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::{InvoiceHandle, not_found};
 use crate::ledger::record::state::{IndexEntries, Invoice};
 use crate::rejection::Rejection;
@@ -145,7 +146,8 @@ impl Ledger {
 
     /// Like [`Ledger::take`], with an empty record for an unknown id.
     pub(crate) fn take_or_blank(&mut self, id: &InvoiceId) -> InvoiceHandle {
-        self.take(id).unwrap_or_else(|| InvoiceHandle::blank(id))
+        self.take(id)
+            .unwrap_or_else(|| InvoiceHandle::blank(&self.cx, id))
     }
 
     /// Puts the record back into the table, updates its indexes, and marks it for the state hash if

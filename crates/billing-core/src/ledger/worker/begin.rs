@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::terms::{
     check_no_own_charges, check_object_account, check_order_account, check_same_terms, wrong_terms,
 };
+use crate::addition::Addition;
 use crate::audit::AuditEvent;
 use crate::command::{AttachProviderObject, BeginCharge, ProviderAccount};
 use crate::ids::{AmountMinor, FencingToken};
@@ -13,7 +14,7 @@ use crate::ledger::attempt::attempts::{
     take_over,
 };
 use crate::ledger::lease::holders::lease_refusal;
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase, ProviderObject};
 use crate::rejection::Rejection;

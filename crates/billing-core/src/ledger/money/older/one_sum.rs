@@ -1,43 +1,18 @@
-//! Gives an invoice that becomes an own one with one sum the waivers that its earlier facts stood for.
-//! Until then, a cancellation, an accepted sum and a waiting version override its balance, as in
-//! release 7.
-
-use billing_account::{Account, Line, Returned};
+//! Lets the waiting version of an own invoice of release 7 count, when the invoice gets the one sum.
+//! Until then, that version overrides its balance.
 
 use crate::journal::{FactKind, Origin};
 use crate::ledger::attempt::invoices::store_submission;
 use crate::ledger::attempt::payments::pin_amounts;
-use crate::ledger::money::journal::{append_from, new_fact, open_journal};
-use crate::ledger::money::waivers::waiver;
+use crate::ledger::money::journal::append_from;
+use crate::ledger::money::waivers::{add_waiver, explain_refunds};
 use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 
-/// Stores what each refund of `account` has returned, unless an earlier answer still holds.
-pub(crate) fn explain_refunds(
-    cx: &Context,
-    invoice: &mut InvoiceHandle,
-    account: &Account,
-    by: &Returned,
-) {
-    let purposes = &account.purposes;
-    let lacks_answer = |line: &&Line| {
-        line.explained.is_none() || purposes.least.by(line) != purposes.most.by(line)
-    };
-    for line in account.book.refunds().filter(lacks_answer) {
-        let refund = line.id().clone();
-        let returned = by.by(line);
-        append_from(
-            cx,
-            Origin::Ledger,
-            invoice,
-            FactKind::RefundExplained { refund, returned },
-        );
-    }
-}
-
 /// Lets the total of a waiting version count, and returns whether there was one.
 pub(crate) fn count_waiting_total(cx: &mut Context, invoice: &mut InvoiceHandle) -> bool {
+    invoice.assert_is_older();
     let Some((submit, recorded)) = invoice.next_total().zip(invoice.submission.clone()) else {
         return false;
     };
@@ -54,26 +29,19 @@ pub(crate) fn count_waiting_total(cx: &mut Context, invoice: &mut InvoiceHandle)
     true
 }
 
-/// Adds the waiver for a decision of release 7. That of a cancellation has its date, and is undone
-/// with it.
-pub(crate) fn add_waiver(cx: &Context, invoice: &mut InvoiceHandle, amount: i64) {
-    let account = invoice.account();
-    let kept = account.received().next().filter(|_| amount < 0);
-    let mut fact = new_fact(
-        cx,
-        invoice,
-        waiver(&account, amount, kept.map(|line| line.id())),
-    );
-    fact.origin = Origin::EarlierRelease;
-    if let Some(cancellation) = account.book.cancellation {
-        fact.origin = Origin::Ledger;
-        fact.recorded_at = cancellation.at;
-    } else if amount == 0 {
-        return;
-    }
-    open_journal(invoice.change()).push(fact);
+fn open_sum(invoice: &Invoice) -> i64 {
+    invoice.account().sums.own.map_or(0, |own| own.open)
 }
 
-pub(crate) fn open_sum(invoice: &Invoice) -> i64 {
-    invoice.account().sums.own.map_or(0, |own| own.open)
+/// Lets the total of a version count that a person has accepted, and returns whether there was one.
+/// That person has billed or refunded the difference, so it changes no open sum.
+pub(crate) fn count_accepted_version(cx: &mut Context, invoice: &mut InvoiceHandle) -> bool {
+    let open = open_sum(invoice);
+    if !count_waiting_total(cx, invoice) {
+        return false;
+    }
+    let new = invoice.account();
+    explain_refunds(cx, invoice, &new, &new.purposes.most);
+    add_waiver(cx, invoice, open_sum(invoice) - open);
+    true
 }

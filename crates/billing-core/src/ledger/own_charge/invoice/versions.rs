@@ -5,7 +5,7 @@ use crate::debt::Owner;
 use crate::ids::Priority;
 use crate::journal::Origin;
 use crate::ledger::collection::matters::asks_only_about_version;
-use crate::ledger::money::change::convert_for_version;
+use crate::ledger::money::change::adopt_one_sum_for_version;
 use crate::ledger::money::debts::{apply_statement, store_correction};
 use crate::ledger::record::context::Context;
 use crate::ledger::record::debt::submission_of;
@@ -25,7 +25,7 @@ pub(crate) fn raise_version(
     if invoice.highest_version() == Some(number) {
         return;
     }
-    convert_for_version(cx, invoice, debt);
+    adopt_one_sum_for_version(cx, invoice, debt);
     let next_debt = Some(debt.clone());
     let known = invoice.extension.version.as_deref();
     let is_accepted = known.is_some_and(|known| known.is_accepted && known.next_debt == next_debt);

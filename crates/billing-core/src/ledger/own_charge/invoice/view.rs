@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use billing_leases::Attempt;
 
+use crate::addition::Addition;
 use crate::entry::EntryKind;
 use crate::ids::Reference;
 use crate::journal::Doubt;
@@ -14,7 +15,7 @@ use crate::ledger::money::doubts::{dates_of_return, has_assumed_date};
 use crate::ledger::money::unrecorded::open_unrecorded_news;
 use crate::ledger::own_charge::payment::tracked::{entry_of, holds_entry, unnamed_payment_of};
 use crate::ledger::own_charge::permission::look_up::in_flight_until_wall;
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::state::Invoice;
 use crate::own_charge::{
     DoubtedPaymentView, LostPaymentView, OwnAttempt, OwnAttemptView, OwnChargeView,

@@ -12,6 +12,7 @@ use super::tracked::{
     Report, Source, attempt_of, end_pending, entry_of, holds_entry, is_unresolved, loss_of,
     succeeded,
 };
+use crate::addition::Addition;
 use crate::command::{Charged, EntryAnswer};
 use crate::ids::{AttemptNumber, Reference};
 use crate::journal::{Doubt, FactKind};
@@ -25,7 +26,7 @@ use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::money::unchecked::note_unchecked_payment;
 use crate::ledger::money::unrecorded::open_unrecorded_news;
 use crate::ledger::own_charge::invoice::versions::accept_version;
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::limits::UNRECORDED_NEWS_MAX;
 use crate::own_payment::UnrecordedNews;

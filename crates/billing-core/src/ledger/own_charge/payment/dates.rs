@@ -2,13 +2,14 @@
 //! money counts in the right month.
 
 use super::tracked::Report;
+use crate::addition::Addition;
 use crate::ids::Reference;
 use crate::journal::{EntryDate, FactKind};
 use crate::ledger::money::change::change_money;
 use crate::ledger::money::doubts::has_assumed_date;
 use crate::ledger::money::journal::{append_fact, check_room};
 use crate::ledger::money::status::MoneyChangeCause;
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::time_range::TimeRange;
 

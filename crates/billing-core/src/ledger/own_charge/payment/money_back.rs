@@ -12,6 +12,7 @@ use super::success::record_implied_success;
 use super::tracked::{
     Order, Report, entry_of, holds_entry, is_unresolved, loss_of, order_of, track_payment,
 };
+use crate::addition::Addition;
 use crate::command::{MoneyBack, RecordEntry};
 use crate::entry::EntryKind;
 use crate::ids::{AmountMinor, Reference, WallTime};
@@ -20,7 +21,7 @@ use crate::ledger::money::doubts::{BackKind, Direction, direction_of, twins};
 use crate::ledger::money::returns::{record_return, verify};
 use crate::ledger::money::unrecorded::{has_money_back_of, kind_of_money_back};
 use crate::ledger::own_charge::additions::has_money_back;
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::rejection::{Rejection, invalid};

@@ -11,6 +11,7 @@ use super::questions::question_payment;
 use super::tracked::{
     Report, Source, attempt_of, entry_of, holds_entry, track_payment, unnamed_payment_of,
 };
+use crate::addition::Addition;
 use crate::audit::AuditEvent;
 use crate::command::{Charged, PaymentStatus, QuestionPayment, ReportPayment, Resolution};
 use crate::day::Day;
@@ -19,7 +20,7 @@ use crate::journal::Doubt;
 use crate::ledger::attempt::attempts::own_key;
 use crate::ledger::money::unchecked::note_unchecked_from;
 use crate::ledger::own_charge::state::{check_not_for_workers, give_to_application, own_reply};
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::{InvoiceHandle, not_found};
 use crate::ledger::record::state::Invoice;
 use crate::limits::{DAY_MS, REFERENCES_TRIED};

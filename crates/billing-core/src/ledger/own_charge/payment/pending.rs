@@ -6,6 +6,7 @@ use super::questions::question_payment;
 use super::tracked::{
     Order, Report, Source, attempt_of, entry_of, holds_entry, is_unresolved, track_payment,
 };
+use crate::addition::Addition;
 use crate::audit::AuditEvent;
 use crate::collection::{Unpaid, UnpaidCause};
 use crate::command::{Finality, OwnRetry, PaymentFailure};
@@ -18,7 +19,7 @@ use crate::ledger::own_charge::attempt_end::{
     await_next_call, end_own_attempt, next_after_decline,
 };
 use crate::ledger::own_charge::state::{give_to_application, is_key_honoured};
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::OTHER_PAYMENT_AWAITED_MS;

@@ -3,6 +3,7 @@
 use billing_account::{Line, Question};
 
 use super::tracked::{attempt_of, entry_of, is_unresolved, unnamed_payment_of};
+use crate::addition::Addition;
 use crate::audit::AuditEvent;
 use crate::command::Charged;
 use crate::entry::VoidReason;
@@ -14,7 +15,7 @@ use crate::ledger::money::journal::append_fact;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::money::unrecorded::open_unrecorded_news;
 use crate::ledger::own_charge::additions::stored_doubt;
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::rule;

@@ -7,6 +7,7 @@ use billing_account::{Account, Line};
 
 use super::questions::{await_retry, question_payment};
 use super::tracked::{attempt_of, entry_of, note_date};
+use crate::addition::Addition;
 use crate::entry::EntryKind;
 use crate::ids::{Evidence, Reference, WallTime};
 use crate::journal::{Doubt, FactKind};
@@ -14,7 +15,7 @@ use crate::ledger::money::change::change_money;
 use crate::ledger::money::doubts::doubt_money_back;
 use crate::ledger::money::journal::{append_fact, check_room};
 use crate::ledger::money::status::MoneyChangeCause;
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::rejection::{Rejection, invalid};

@@ -8,6 +8,7 @@ use super::tracked::{
     Order, Report, Source, end_pending, entry_of, has_ended_before, holds_entry, is_unresolved,
     note_date, order_of, succeeded, track_payment, unnamed_payment_of,
 };
+use crate::addition::Addition;
 use crate::command::{Charged, OwnPayment, RecordEntry};
 use crate::currency::Currency;
 use crate::entry::EntryKind;
@@ -19,7 +20,7 @@ use crate::ledger::money::journal::{append_fact, posting_of};
 use crate::ledger::money::second_ids::asks_about_second_id;
 use crate::ledger::own_charge::additions::{doubt_with_guess, stored_doubt};
 use crate::ledger::own_charge::permission::unsent::has_former_payer;
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::payments::repeated_id;
 use crate::ledger::record::state::Invoice;

@@ -2,6 +2,7 @@
 
 use billing_leases::Attempt;
 
+use crate::addition::Addition;
 use crate::command::{FinishOwnCharge, OwnPayment, RecordEntry};
 use crate::entry::EntryKind;
 use crate::ids::{FencingToken, IdempotencyKey, Reference};
@@ -16,7 +17,7 @@ use crate::ledger::own_charge::payment::questions::{
 use crate::ledger::own_charge::payment::tracked::{
     Report, Source, attempt_of, entry_of, loss_of, succeeded,
 };
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::payments::usable_id;
 use crate::ledger::record::state::Invoice;

@@ -2,13 +2,14 @@
 
 use super::refusals::{check_own_lease, note_answer_to_begin, refuse_begin};
 use super::request::Begin;
+use crate::addition::Addition;
 use crate::command::StateDebt;
 use crate::debt::Owner;
 use crate::ids::{FencingToken, Priority};
 use crate::ledger::money::debts::state_debt;
 use crate::ledger::own_charge::invoice::versions::with_total;
 use crate::ledger::own_charge::state::{check_not_for_workers, own_refusal, own_state};
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::debt::submission_of;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};

@@ -4,6 +4,7 @@ use billing_leases::{Attempt, Decline};
 
 use super::charged::{own_attempt, record_own_payment, report_of};
 use super::refusals::use_up_request;
+use crate::addition::Addition;
 use crate::audit::AuditEvent;
 use crate::command::{
     Finality, FinishOwnCharge, GiveBack, OwnOutcome, PaymentStatus, ResolveCharge,
@@ -23,7 +24,7 @@ use crate::ledger::own_charge::payment::life_cycle::record_status;
 use crate::ledger::own_charge::payment::questions::question_payment;
 use crate::ledger::own_charge::payment::tracked::{entry_of, holds_entry};
 use crate::ledger::own_charge::state::own_reply;
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, LastSettlement, Phase};
 use crate::limits::{NOT_SENT, RETRY_IN_MS_MIN};

@@ -2,11 +2,12 @@
 //! that a person is told if the refusals last.
 
 use super::request::Begin;
+use crate::addition::Addition;
 use crate::command::OwnLease;
 use crate::ids::RequestId;
 use crate::ledger::collection::case::standing_refusals;
 use crate::ledger::own_charge::invoice::versions::reply_with;
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::own_charge::{BeginRefusal, OwnChargeState, OwnPermission, RefusedBegins};
 use crate::rejection::{Rejection, invalid};

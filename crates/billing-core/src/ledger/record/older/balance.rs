@@ -37,6 +37,7 @@ impl Invoice {
 
     /// The oldest first. The payments and transfers that are not struck are those of `charges`.
     pub(crate) fn entries_v4(&self) -> Cow<'_, [Entry]> {
+        self.assert_is_older();
         match &self.extension.entries {
             Some(entries) => Cow::Borrowed(entries),
             None => self
@@ -48,6 +49,7 @@ impl Invoice {
     }
 
     pub(crate) fn decision_v4(&self) -> Option<Decision> {
+        self.assert_is_older();
         if self.has_entries_v4() {
             return self.extension.decision;
         }
@@ -169,6 +171,7 @@ impl Invoice {
     }
 
     pub(crate) fn sums_v4(&self) -> BalanceSums {
+        self.assert_is_older();
         let Some(submission) = &self.submission else {
             return BalanceSums::default();
         };

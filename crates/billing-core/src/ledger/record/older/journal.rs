@@ -5,33 +5,29 @@ use billing_account::Account;
 
 use crate::entry::EntryKind;
 use crate::ids::AmountMinor;
-use crate::journal::{Doubt, EntryDate, Fact, FactKind, Origin, Posting};
+use crate::journal::{Doubt, EntryDate, Fact, FactKind, Posting};
 use crate::journal_view::RuleChange;
+use crate::ledger::record::state::implied_fact;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::legacy_entry::{Decision, Entry, Question};
 use crate::reply::InvoiceStatus;
 
-fn fact(kind: FactKind) -> Fact {
-    fact_while(InvoiceStatus::Pending, kind)
-}
-
 fn fact_while(status: InvoiceStatus, kind: FactKind) -> Fact {
     Fact {
-        kind,
-        origin: Origin::EarlierRelease,
-        recorded_at: None,
         status,
+        ..implied_fact(kind)
     }
 }
 
 impl Invoice {
     /// Returns the journal that says what this record's older fields say.
-    pub(crate) fn first_journal(&self) -> Vec<Fact> {
+    pub(crate) fn older_journal(&self) -> Vec<Fact> {
+        self.assert_is_older();
         let debt = self.submission.as_ref().map(|debt| FactKind::Debt {
             amount: debt.amount,
         });
         let row = self.extension.row.clone().map(FactKind::RowAssumed);
-        let mut journal: Vec<Fact> = debt.iter().chain(&row).cloned().map(fact).collect();
+        let mut journal: Vec<Fact> = debt.iter().chain(&row).cloned().map(implied_fact).collect();
         let struck = self.notes.iter().flat_map(|notes| &notes.struck);
         if !self.has_money_v4() && struck.clone().next().is_none() {
             return journal;
@@ -42,7 +38,7 @@ impl Invoice {
         journal.extend(entries.iter().map(|entry| self.entry_fact(entry)));
         if let Some(Decision::Cancelled { kept, by_row }) = self.decision_v4() {
             let position = first_entry + self.entries_before_cancellation(&entries, kept);
-            journal.insert(position, fact(FactKind::Cancelled { by_row }));
+            journal.insert(position, implied_fact(FactKind::Cancelled { by_row }));
         }
         journal.extend(
             entries
@@ -51,7 +47,7 @@ impl Invoice {
         );
         // Release 2 has kept only the id of a struck payment.
         for id in struck.filter(|id| entries.iter().all(|entry| entry.id != **id)) {
-            journal.push(fact(FactKind::Struck { entry: id.clone() }));
+            journal.push(implied_fact(FactKind::Struck { entry: id.clone() }));
         }
         for offer in self
             .extension
@@ -60,7 +56,7 @@ impl Invoice {
             .flat_map(|sharing| &sharing.offered)
         {
             journal.extend(offer.shares.iter().map(|(to, amount)| {
-                fact(FactKind::Split {
+                implied_fact(FactKind::Split {
                     payment: offer.id.clone(),
                     to: to.clone(),
                     amount: *amount,
@@ -72,8 +68,8 @@ impl Invoice {
             journal.push(fact_while(InvoiceStatus::Paid, debt));
         }
         if let Some(Decision::Accepted { owed }) = self.decision_v4() {
-            journal.push(fact(FactKind::Accepted { owed: Some(owed) }));
-            journal.extend(row.map(fact));
+            journal.push(implied_fact(FactKind::Accepted { owed: Some(owed) }));
+            journal.extend(row.map(implied_fact));
         }
         journal.extend(entries.iter().filter_map(question_fact));
         // The record has only the newest version of its debt, its row and its cancellation.
@@ -83,7 +79,7 @@ impl Invoice {
         let old = self.sums_v4().balance;
         let new = Account::new(&journal, self.currency()).balance;
         if RuleChange::between(old.due, old.to_refund, &new).is_some() {
-            journal.push(fact(FactKind::RulesChanged {
+            journal.push(implied_fact(FactKind::RulesChanged {
                 due: old.due,
                 to_refund: old.to_refund,
             }));
@@ -190,7 +186,7 @@ fn refund_fact(entry: &Entry) -> Option<Fact> {
         refund: entry.id.clone(),
         returned: entry.excess,
     };
-    (entry.excess > 0).then(|| fact(assumed))
+    (entry.excess > 0).then(|| implied_fact(assumed))
 }
 
 /// Returns the entry's question as a doubt, or else that the row includes this dispute.
@@ -205,11 +201,11 @@ fn question_fact(entry: &Entry) -> Option<Fact> {
         Some(Question::OtherDebt) => Doubt::OtherDebt,
         Some(Question::AboveDebt) => Doubt::Unexpected,
         None if entry.loss_counted && matches!(entry.kind, EntryKind::Dispute { .. }) => {
-            return Some(fact(FactKind::Confirmed { entry: id }));
+            return Some(implied_fact(FactKind::Confirmed { entry: id }));
         }
         None => return None,
     };
-    Some(fact(FactKind::Doubted { entry: id, doubt }))
+    Some(implied_fact(FactKind::Doubted { entry: id, doubt }))
 }
 
 impl Invoice {

@@ -1,10 +1,8 @@
 //! Reads the records of earlier releases in today's terms. Changes nothing. A new invoice needs none of it.
 //!
 //! This file reads those of releases 1 to 3, `balance.rs` computes the sums of release 4, and
-//! `journal.rs` says the same as a journal. `causes.rs` reads a decline that has no cause.
-
+//! `journal.rs` says the same as a journal.
 pub(crate) mod balance;
-pub(crate) mod causes;
 mod journal;
 
 use billing_leases::{Attempt, Proof};
@@ -17,6 +15,17 @@ use crate::legacy_entry::{Decision, Entry, Question};
 use crate::reply::ReviewReason;
 
 impl Invoice {
+    /// Guards each way into both `older/` folders, so that every test proves that a new invoice takes
+    /// none. Only a row's invoice may: it is read as in release 4 until its first fact.
+    #[track_caller]
+    pub(crate) fn assert_is_older(&self) {
+        debug_assert!(
+            !self.is_new || self.extension.row.is_some(),
+            "the new invoice {} runs code for older records",
+            self.id
+        );
+    }
+
     /// Whether no owner has stated the debt, and no payment was recorded, since the upgrade to
     /// release 4. Until then, the rules of release 3 apply to the invoice's closed row.
     pub(crate) fn is_of_release_3(&self) -> bool {
@@ -24,19 +33,19 @@ impl Invoice {
     }
 
     /// Infers the owner of a record that stores none: the table if it has a row, the application if
-    /// it has a charge request, and otherwise the operator. The revision is 1. Returns None if the
-    /// invoice was never submitted.
-    pub(super) fn stated_by_release_3(&self) -> Option<Stated> {
+    /// it has a charge request, and otherwise the operator. The revision is 1.
+    pub(super) fn stated_by_release_3(&self) -> Stated {
+        self.assert_is_older();
         let owner = match (&self.extension.row, &self.extension.order) {
             (Some(_), _) => Owner::Source,
             (None, Some(_)) => Owner::Api,
             (None, None) => Owner::Operator,
         };
-        self.submission.as_ref().map(|_| Stated {
+        Stated {
             owner,
             revision: 1,
             has_due_date: None,
-        })
+        }
     }
 
     /// Converts a payment of a record that stores no entries into an entry of the balance. It

@@ -3,6 +3,7 @@
 
 use super::follow_ups::{entries_mut_v4, is_above_debt_v4, note_money_in_v4};
 use super::rebalance::{assign_refunds_v4, change_money_v4};
+use crate::addition::Addition;
 use crate::audit::AuditEvent;
 use crate::command::{Charged, RecordEntry, StrikePayment};
 use crate::entry::EntryKind;
@@ -15,7 +16,7 @@ use crate::ledger::attempt::payments::{
 use crate::ledger::lease::holders::end_lease_by_command;
 use crate::ledger::money::entries::check_entry;
 use crate::ledger::money::older::status::{MoneyChangeCauseV4, owe_again_v4};
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::older::balance::BalanceSums;
 use crate::ledger::record::state::{Charge, Invoice, Phase};

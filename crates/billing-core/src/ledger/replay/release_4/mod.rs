@@ -11,10 +11,9 @@ pub(super) mod commands;
 mod debts;
 pub(super) mod entries;
 mod follow_ups;
-pub(crate) mod next_step;
-pub(crate) mod rebalance;
+mod rebalance;
 pub(super) mod rows;
-pub(super) mod shares;
+pub(crate) mod shares;
 
 use crate::command::{AttemptOutcome, Command, Resolution, StateDebt};
 use crate::debt::Owner;

@@ -6,6 +6,7 @@ use super::follow_ups::{
     end_idle_share_questions_v4, entries_mut_v4, is_above_debt_v4, match_early_entries_v4,
     narrow_gap_v4, note_shared_change_v4, question_disputes_of_paid_row_v4,
 };
+use crate::addition::Addition;
 use crate::audit::AuditEvent;
 use crate::debt::StopReason;
 use crate::entry::{Closing, EntryKind};
@@ -17,20 +18,12 @@ use crate::ledger::money::after_attempt::after_attempt;
 use crate::ledger::money::older::status::{
     MoneyChangeCauseV4, decide_by_balance_v4, give_up_rest_v4, needs_operator_v4,
 };
-use crate::ledger::record::context::{Addition, Context};
+use crate::ledger::record::context::Context;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::legacy_entry::{Decision, Entry, Question};
 use crate::reply::AttemptState;
 use crate::rule;
-
-/// Why a worker has cancelled or postponed the invoice.
-pub(crate) fn stop_reason_v4(invoice: &Invoice) -> Option<StopReason> {
-    match invoice.decision_v4() {
-        Some(Decision::Cancelled { by_row: true, .. }) => Some(StopReason::RowClosed),
-        _ => invoice.extension.stop_reason,
-    }
-}
 
 /// Gives up the rest. [`StopReason::RowClosed`] also closes the row as a report does.
 pub(super) fn cancel_rest_v4(invoice: &mut Invoice, reason: Option<StopReason>, at: WallTime) {

@@ -211,7 +211,7 @@ fn related_invoices_v4<'a>(
 }
 
 /// Returns the other invoices that wait for an operator to split the payment `id` of `holder`.
-pub(super) fn invoices_awaiting_split_v4<'a>(
+pub(crate) fn invoices_awaiting_split_v4<'a>(
     ledger: &'a Ledger,
     holder: &'a Invoice,
     id: &Reference,

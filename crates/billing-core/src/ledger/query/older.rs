@@ -1,18 +1,18 @@
-//! Says what a person must do next about an invoice. A refund comes last, because each entry that
-//! is still in review can change its sum. Changes nothing.
+//! Builds what readers see of a record whose money is in the fields of releases 1 to 4, by the rules of
+//! release 4. Such a record keeps its sums until its money changes.
 
-use super::shares::invoices_awaiting_split_v4;
-use crate::debt::{InvoiceNextStep, NextStepKind};
+use crate::debt::{InvoiceNextStep, NextStepKind, StopReason};
 use crate::ids::{InvoiceId, Reference};
 use crate::ledger::Ledger;
 use crate::ledger::record::state::{Invoice, Phase};
-use crate::legacy_entry::Question;
+use crate::ledger::replay::release_4::shares::invoices_awaiting_split_v4;
+use crate::legacy_entry::{Decision, Question};
 
 /// Returns what a person must do next about the invoice, or None if it needs no decision.
 /// Outside REVIEW, that is only to state a missing debt, or to record the entries that explain
 /// a gap. In REVIEW, the order is: state the debt, resolve the attempt, split a payment, decide
 /// about an entry, refund.
-pub(crate) fn next_step_v4(ledger: &Ledger, invoice: &Invoice) -> Option<InvoiceNextStep> {
+pub(super) fn next_step_v4(ledger: &Ledger, invoice: &Invoice) -> Option<InvoiceNextStep> {
     let step = |kind, entry: Option<&Reference>, amount, other: Option<&InvoiceId>| {
         let entry = entry.cloned();
         let other_invoice = other.cloned();
@@ -92,5 +92,13 @@ pub(crate) fn next_step_v4(ledger: &Ledger, invoice: &Invoice) -> Option<Invoice
         (0, None) => step(NextStepKind::ResolveAttempt, None, 0, None),
         (0, Some(_)) => step(NextStepKind::ConfirmOrStrike, newest, sums.kept, None),
         (amount, _) => step(NextStepKind::Refund, newest, amount, None),
+    }
+}
+
+/// Why a worker has cancelled or postponed the invoice.
+pub(super) fn stop_reason_v4(invoice: &Invoice) -> Option<StopReason> {
+    match invoice.decision_v4() {
+        Some(Decision::Cancelled { by_row: true, .. }) => Some(StopReason::RowClosed),
+        _ => invoice.extension.stop_reason,
     }
 }
