@@ -43,19 +43,15 @@ mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::command::Command;
-use crate::ids::{Actor, ClusterTime, InvoiceId, SessionId, Stamp};
-use crate::limits::FULL_CHECK_EVERY;
-use crate::rejection::Rejection;
-use crate::reply::{Applied, ArchivedInvoice, Reply};
-use crate::rule;
-use apply::events::InvoiceBefore;
-use apply::time::advance;
-use record::context::Context;
-use tables::archive::{Archive, archive_excess_audit};
-use tables::index::Index;
-use tables::invoice_table::InvoiceTable;
-use tables::snapshot::FORMAT_OLDEST;
+use billing_types::limits::FULL_CHECK_EVERY;
+use billing_types::{
+    Actor, ClusterTime, Command, InvoiceId, Rejection, Reply, SessionId, Stamp, rule,
+};
+
+use crate::reply::{Applied, ArchivedInvoice};
+use apply::{InvoiceBefore, advance};
+use record::Context;
+use tables::{Archive, FORMAT_OLDEST, Index, InvoiceTable, archive_excess_audit};
 
 pub use crate::audit;
 pub use crate::audit::PersonNeeded;

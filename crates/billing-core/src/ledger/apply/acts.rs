@@ -2,27 +2,21 @@
 //! seen it.
 
 use billing_account::Account;
+use billing_types::journal::Origin;
+use billing_types::rejection::invalid;
+use billing_types::{Act, Action, CorrectEntry, EntryDate, RecordMoney, Rejection, Reply};
 
-use crate::command::{Act, Action, CorrectEntry, RecordMoney};
-use crate::journal::{EntryDate, Origin};
 use crate::ledger::Ledger;
-use crate::ledger::collection::deferrals::defer;
-use crate::ledger::money::cancellation::cancel_debt;
-use crate::ledger::money::decisions::{accept_new_rules, explain_refund};
-use crate::ledger::money::undo::{correct_entry, undo_action};
-use crate::ledger::operator::decisions::{check_failed_refunds, check_late_return};
-use crate::ledger::operator::resolve::{resolve_charge, resolve_on};
-use crate::ledger::own_charge::invoice::waivers::{give_up, reopen};
-use crate::ledger::own_charge::payment::answers::answer_entry;
-use crate::ledger::own_charge::permission::look_up::check_look_up;
-use crate::ledger::record::context::ActContext;
-use crate::ledger::record::state::Invoice;
-use crate::ledger::worker::lost_changes::confirm_due;
-use crate::ledger::worker::repeats::accept_repeats;
-use crate::ledger::worker::rows::readings::state_total;
-use crate::ledger::worker::rows::rises::accept_rise;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
+use crate::ledger::collection::defer;
+use crate::ledger::money::{
+    accept_new_rules, cancel_debt, correct_entry, explain_refund, undo_action,
+};
+use crate::ledger::operator::{
+    check_failed_refunds, check_late_return, resolve_charge, resolve_on,
+};
+use crate::ledger::own_charge::{answer_entry, check_look_up, give_up, reopen};
+use crate::ledger::record::{ActContext, Invoice};
+use crate::ledger::worker::{accept_repeats, accept_rise, confirm_due, state_total};
 
 impl Ledger {
     /// Runs an operator's action, unless the invoice has changed since the operator has seen it.

@@ -4,16 +4,13 @@
 //! A reason that a command causes is announced with that command. Time and the absence of workers
 //! cause the others, so the leader looks for those and proposes `AnnounceNeeds`.
 
-use crate::addition::Addition;
-use crate::audit::{NotedChange, PersonNeeded};
-use crate::collection::{Collection, PersonReason};
-use crate::ids::InvoiceId;
+use billing_types::addition::Addition;
+use billing_types::audit::NotedChange;
+use billing_types::{Collection, InvoiceId, PersonNeeded, PersonReason, Reply};
+
 use crate::ledger::Ledger;
-use crate::ledger::collection::case::case_of;
-use crate::ledger::collection::workers::running_workers;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::state::Invoice;
-use crate::reply::Reply;
+use crate::ledger::collection::{case_of, running_workers};
+use crate::ledger::record::{Context, Invoice};
 
 impl Ledger {
     /// Announces the needs of the invoices that have changed since the last call.

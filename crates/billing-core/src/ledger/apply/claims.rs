@@ -6,19 +6,17 @@
 //! `wall_earliest` is the earliest wall time that may be right, given that clocks jump or disagree.
 
 use billing_leases::{Claim, Host};
+use billing_types::{
+    ClaimInvoices, ClaimWork, Claimed, ClaimedInvoice, FencingToken, InvoiceId, PeekWork,
+    Rejection, Reply, rule,
+};
 
-use crate::command::{ClaimInvoices, ClaimWork};
-use crate::ids::{FencingToken, InvoiceId};
 use crate::ledger::Ledger;
-use crate::ledger::attempt::attempts::{check_charges_allowed, open_attempt_view};
-use crate::ledger::collection::workers::{ServedLanes, lanes_served_by, would_note_worker};
-use crate::ledger::lease::holders::lease_view;
-use crate::ledger::query::reads::bill_to_charge;
-use crate::ledger::record::state::Lane;
-use crate::query::PeekWork;
-use crate::rejection::Rejection;
-use crate::reply::{Claimed, ClaimedInvoice, Reply};
-use crate::rule;
+use crate::ledger::attempt::{check_charges_allowed, open_attempt_view};
+use crate::ledger::collection::{ServedLanes, lanes_served_by, would_note_worker};
+use crate::ledger::lease::lease_view;
+use crate::ledger::query::bill_to_charge;
+use crate::ledger::record::Lane;
 
 impl Ledger {
     /// Leases up to `claim.max` due invoices to the session. A retry gets those of the same leases

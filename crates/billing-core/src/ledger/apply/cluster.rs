@@ -3,19 +3,16 @@
 //!
 //! The *lost log* is the part of the Raft log after a backup, which a restore of that backup lacks.
 
-use crate::audit::AuditEvent;
-use crate::command::{
-    AllowCharges, Bootstrap, BootstrapNamed, BootstrapWithin, Command, FinishUpgrade,
-    PauseProvider, Restore,
+use billing_types::limits::{OLD_KEYS_MS, PROVIDERS_PAUSED_MAX, TOKEN_JUMP, TOKEN_MS_SHIFT};
+use billing_types::rejection::invalid;
+use billing_types::release::{BALANCES, TOTALS};
+use billing_types::{
+    AllowCharges, AuditEvent, Bootstrap, BootstrapNamed, BootstrapWithin, Bound, ClusterTime,
+    Command, FencingToken, FinishUpgrade, PauseProvider, Rejection, Reply, Restore, rule,
 };
-use crate::ids::{ClusterTime, FencingToken};
+
 use crate::ledger::Ledger;
-use crate::ledger::record::context::Context;
-use crate::limits::{OLD_KEYS_MS, PROVIDERS_PAUSED_MAX, TOKEN_JUMP, TOKEN_MS_SHIFT};
-use crate::rejection::{Bound, Rejection, invalid};
-use crate::release::{BALANCES, TOTALS};
-use crate::reply::Reply;
-use crate::rule;
+use crate::ledger::record::Context;
 
 /// Later than any cluster time: a restored ledger waits for the command `Restore`.
 const GRANTS_NEVER: ClusterTime = FOREVER;

@@ -1,48 +1,34 @@
 //! Passes each command to its rule, with the invoice that it names. Decides nothing itself.
 
+use billing_types::addition::Addition;
+use billing_types::journal::Origin;
+use billing_types::release::{Formats, JOURNAL};
+use billing_types::{Command, OwnCaller, Owner, Rejection, Reply, StateDebt};
+
 use super::cluster::{
     allow_charges, bootstrap_ledger, bootstrap_named, bootstrap_within, pause_charges,
     pause_provider,
 };
-use crate::addition::Addition;
-use crate::command::{Command, OwnCaller, StateDebt};
-use crate::debt::Owner;
-use crate::journal::Origin;
 use crate::ledger::Ledger;
-use crate::ledger::collection::causes::{Note, store_note};
-use crate::ledger::collection::workers::note_worker;
-use crate::ledger::money::cancellation::{cancel_debt, cancel_invoice, withdraw_invoice};
-use crate::ledger::money::debts::{state_debt, state_open_amount, submit_invoice};
-use crate::ledger::money::entries::{mark_paid, record_entry};
-use crate::ledger::money::requeue::{requeue_invoice, retry_invoice};
-use crate::ledger::money::unchecked::note_payments_checked;
-use crate::ledger::operator::decisions::force_release;
-use crate::ledger::operator::resolve::resolve_charge;
-use crate::ledger::own_charge::payment::news::{question_shared_id, report_payment};
-use crate::ledger::own_charge::permission::finish::{finish_own_charge, take_permission_back};
-use crate::ledger::own_charge::permission::look_up::{answer_look_up, resolve_by_export};
-use crate::ledger::own_charge::permission::request::Begin;
-use crate::ledger::record::context::ActContext;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::ledger::replay::run_as_released;
-use crate::ledger::replay::upgrade::convert_own_invoices;
-use crate::ledger::worker::begin::{attach_object, begin_attempt};
-use crate::ledger::worker::corrections::{forget_object, hold_invoice, postpone_invoice};
-use crate::ledger::worker::disputes::{lower_dispute, report_dispute_stage, report_on_payment};
-use crate::ledger::worker::lost_changes::report_lost_change;
-use crate::ledger::worker::new_method::retry_with_new_method;
-use crate::ledger::worker::orders::customer_attempts::open_customer_attempt;
-use crate::ledger::worker::orders::requests::{
-    report_missing_method, request_charge, request_lower_amount, retry_with_default_method,
+use crate::ledger::collection::{Note, note_worker, store_note};
+use crate::ledger::money::{
+    cancel_debt, cancel_invoice, mark_paid, note_payments_checked, record_entry, requeue_invoice,
+    retry_invoice, state_debt, state_open_amount, submit_invoice, withdraw_invoice,
 };
-use crate::ledger::worker::repeats::report_repeat;
-use crate::ledger::worker::rows::readings::report_reading;
-use crate::ledger::worker::rows::remainders::{register_source, report_row};
-use crate::ledger::worker::rows::rises::report_rise;
-use crate::ledger::worker::settle::settle_charge;
-use crate::rejection::Rejection;
-use crate::release::{Formats, JOURNAL};
-use crate::reply::Reply;
+use crate::ledger::operator::{force_release, resolve_charge};
+use crate::ledger::own_charge::{
+    Begin, answer_look_up, finish_own_charge, question_shared_id, report_payment,
+    resolve_by_export, take_permission_back,
+};
+use crate::ledger::record::{ActContext, Invoice, Phase};
+use crate::ledger::replay::{convert_own_invoices, run_as_released};
+use crate::ledger::worker::{
+    attach_object, begin_attempt, forget_object, hold_invoice, lower_dispute,
+    open_customer_attempt, postpone_invoice, register_source, report_dispute_stage,
+    report_lost_change, report_missing_method, report_on_payment, report_reading, report_repeat,
+    report_rise, report_row, request_charge, request_lower_amount, retry_with_default_method,
+    retry_with_new_method, settle_charge,
+};
 
 impl Ledger {
     /// Runs a command, and notes what it says about the collection of its invoice. A command that

@@ -8,14 +8,14 @@
 
 use std::sync::Arc;
 
-use crate::addition::Addition;
-use crate::audit::NotedChange;
-use crate::event_view::{EventEntryView, EventInvoiceView};
-use crate::ids::{InvoiceId, Reference};
+use billing_types::addition::Addition;
+use billing_types::audit::NotedChange;
+use billing_types::event_view::{EventEntryView, EventInvoiceView};
+use billing_types::{InvoiceId, Reference};
+
 use crate::ledger::Ledger;
-use crate::ledger::own_charge::invoice::events::{all_entries, event_view_of};
-use crate::ledger::record::context::ToldChange;
-use crate::ledger::record::state::Invoice;
+use crate::ledger::own_charge::{all_entries, event_view_of};
+use crate::ledger::record::{Invoice, ToldChange};
 
 /// An own invoice as it was before the current command.
 #[derive(Clone)]

@@ -4,15 +4,18 @@
 //! The ledger keeps all findings in one bounded list. An invoice with a finding only has a flag,
 //! which keeps it out of the archive and makes it need a person.
 
-use crate::command::finding::{EndFinding, Finding, FindingKey, FindingSubject, OpenFinding};
-use crate::ledger::Ledger;
-use crate::ledger::query::reads::findings_of;
-use crate::limits::{
+use billing_types::command::finding::{
+    EndFinding, Finding, FindingKey, FindingSubject, OpenFinding,
+};
+use billing_types::limits::{
     FINDING_PAYMENTS_MAX, FINDINGS_MAX, FINDINGS_WITHOUT_INVOICE_MAX, UNCHARGED_ROWS_MAX,
     UNLISTED_FINDINGS_MAX,
 };
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
+use billing_types::rejection::invalid;
+use billing_types::{Rejection, Reply};
+
+use crate::ledger::Ledger;
+use crate::ledger::query::findings_of;
 
 impl Ledger {
     /// Returns the open findings, the oldest first.

@@ -1,15 +1,12 @@
 //! Lends the ledger's sessions and slots to the rules of `billing-leases`.
 
 use billing_leases::{Counters, Host, Now, SessionTable, Settings, Slot, SlotHost};
+use billing_types::{AttemptNumber, AuditEvent, ChargeAttempt, FencingToken, InvoiceId, Rejection};
 
-use crate::audit::AuditEvent;
-use crate::ids::{AttemptNumber, FencingToken, InvoiceId};
 use crate::ledger::Ledger;
-use crate::ledger::attempt::attempts::open_attempt_view;
-use crate::ledger::lease::holders::lease_refusal;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::rejection::Rejection;
-use crate::reply::ChargeAttempt;
+use crate::ledger::attempt::open_attempt_view;
+use crate::ledger::lease::lease_refusal;
+use crate::ledger::record::InvoiceHandle;
 
 impl SlotHost for Ledger {
     type Invoice = InvoiceHandle;

@@ -8,14 +8,18 @@
 //! - `cluster.rs`, `replacement.rs` and `findings.rs` have the commands for the whole ledger.
 
 mod acts;
-pub(super) mod announce;
+mod announce;
 mod claims;
 mod cluster;
 mod dispatch;
-pub(super) mod events;
+mod events;
 mod findings;
 mod host;
 mod own_charge;
 mod replacement;
 mod self_check;
-pub(super) mod time;
+mod time;
+
+pub(super) use announce::has_news;
+pub(super) use events::InvoiceBefore;
+pub(super) use time::advance;

@@ -1,20 +1,14 @@
 //! The steps of an application's commands that need more than one invoice: a lease, a shared payment or
 //! the sum to refund. Each step is a rule in `own_charge/`.
 
-use crate::command::{ChangeOwnInvoice, Command};
-use crate::ids::InvoiceId;
+use billing_types::{ChangeOwnInvoice, Command, InvoiceId, Rejection, Reply};
+
 use crate::ledger::Ledger;
-use crate::ledger::own_charge::invoice::changes::{apply_change, follow_change, own_invoice_of};
-use crate::ledger::own_charge::invoice::versions::{follow_version, raise_version};
-use crate::ledger::own_charge::next_call::with_next_call;
-use crate::ledger::own_charge::permission::begin::{
-    answer_without_new_permission, lease_request, permit,
+use crate::ledger::own_charge::{
+    Begin, answer_without_new_permission, apply_change, follow_change, follow_version,
+    lease_request, own_invoice_of, permit, raise_version, take_debt, with_next_call,
 };
-use crate::ledger::own_charge::permission::debt::take_debt;
-use crate::ledger::own_charge::permission::request::Begin;
-use crate::ledger::record::state::Invoice;
-use crate::rejection::Rejection;
-use crate::reply::Reply;
+use crate::ledger::record::Invoice;
 
 impl Ledger {
     /// Replies with a permission, or with the reason why the caller gets none. A permission comes with

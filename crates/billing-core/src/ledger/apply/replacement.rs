@@ -1,13 +1,11 @@
 //! Remembers that a later restore has replaced this cluster. The leader then refuses most commands
 //! before they reach the log: see [`crate::Command::is_taken_when_replaced`].
 
-use crate::audit::AuditEvent;
-use crate::command::{Restore, RestoredCluster};
-use crate::ids::{Detail, Evidence};
+use billing_types::{
+    AuditEvent, Detail, Evidence, Rejection, Reply, Restore, RestoredCluster, rule,
+};
+
 use crate::ledger::Ledger;
-use crate::rejection::Rejection;
-use crate::reply::Reply;
-use crate::rule;
 
 impl Ledger {
     /// The later restore for which this cluster has stopped.

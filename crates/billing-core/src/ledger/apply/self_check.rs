@@ -5,11 +5,13 @@
 //! replicas with and without it stay equal. It does not panic, because a panic would stop every
 //! replica at the same log entry.
 
-use crate::command::{BeginOwnCharge, Command};
-use crate::ids::{AmountMinor, FencingToken, InvoiceId};
+use billing_types::{
+    AmountMinor, AttemptState, BeginOwnCharge, Command, FencingToken, InvoiceId, Reply,
+};
+
 use crate::ledger::Ledger;
-use crate::ledger::record::state::Invoice;
-use crate::reply::{AttemptState, AttemptViolation, FailedSelfCheck, Reply};
+use crate::ledger::record::Invoice;
+use crate::reply::{AttemptViolation, FailedSelfCheck};
 
 /// What a command says about the attempt that it begins.
 struct Beginning<'a> {

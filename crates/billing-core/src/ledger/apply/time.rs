@@ -2,17 +2,13 @@
 //! must tick. No write is safe because of a clock. See docs/internals/time.md.
 
 use billing_leases::LeaseEnd;
+use billing_types::limits::{TICK_MS_DISTANT, TICK_MS_IDLE, TICK_MS_MIN};
+use billing_types::{AuditEvent, ClusterTime, FencingToken, InvoiceStatus, Rejection, SessionId};
 
-use crate::audit::AuditEvent;
-use crate::ids::{ClusterTime, FencingToken, SessionId};
 use crate::ledger::Ledger;
-use crate::ledger::attempt::invoices::review_if_unanswered;
-use crate::ledger::lease::holders::end_lease;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::limits::{TICK_MS_DISTANT, TICK_MS_IDLE, TICK_MS_MIN};
-use crate::rejection::Rejection;
-use crate::reply::InvoiceStatus;
+use crate::ledger::attempt::review_if_unanswered;
+use crate::ledger::lease::end_lease;
+use crate::ledger::record::{Context, InvoiceHandle};
 
 /// Advances the cluster time to `proposed`, and never turns it back. The stamp of a new leader
 /// may be lower than the time applied so far.

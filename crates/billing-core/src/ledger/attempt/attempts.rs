@@ -4,17 +4,13 @@
 use std::sync::Arc;
 
 use billing_leases::Attempt;
+use billing_types::extension::LedgerExtension;
+use billing_types::{
+    AmountMinor, AttemptNumber, AuditEvent, BeginCharge, ChargeAttempt, IdempotencyKey, InvoiceId,
+    InvoiceStatus, ProviderId, Rejection, Reply, Terms, rule,
+};
 
-use crate::audit::AuditEvent;
-use crate::command::{BeginCharge, Terms};
-use crate::extension::LedgerExtension;
-use crate::ids::{AmountMinor, AttemptNumber, IdempotencyKey, InvoiceId, ProviderId};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::rejection::Rejection;
-use crate::reply::{ChargeAttempt, InvoiceStatus, Reply};
-use crate::rule;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// The provider of [`Terms::manual`]. A person makes such a charge, so it counts as neither live
 /// nor test mode.

@@ -2,11 +2,7 @@
 //! a program that calls `SettleCharge` itself.
 
 use billing_leases::Attempt;
-
-use crate::collection::UnpaidCause;
-use crate::command::UNKNOWN_CUSTOMER;
-use crate::ids::DeclineCode;
-use crate::{RefusalKind, refusal_kind};
+use billing_types::{DeclineCode, RefusalKind, UNKNOWN_CUSTOMER, UnpaidCause, refusal_kind};
 
 /// Returns the cause that the gates of versions 0.1 to 0.4 have meant by this code. `counted`: the
 /// attempt has used up a retry.

@@ -1,15 +1,10 @@
 //! Records a decline of the unresolved attempt, or withdraws the attempt or its charge request.
 
 use billing_leases::{Decline, Proof};
+use billing_types::{AttemptState, AuditEvent, FencingToken, Finality, RetryInMs};
 
 use super::invoices::close_invoice;
-use crate::audit::AuditEvent;
-use crate::command::Finality;
-use crate::ids::{FencingToken, RetryInMs};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::reply::AttemptState;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// The gate's schedule for the attempt that follows a decline.
 #[derive(Clone, Copy)]

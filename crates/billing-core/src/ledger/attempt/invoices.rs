@@ -2,17 +2,14 @@
 //!
 //! An invoice's *phase* is its status without regard to leases and attempts: see [`Phase`].
 
+use billing_types::addition::Addition;
+use billing_types::{
+    AuditEvent, FencingToken, Rejection, Reply, ReviewReason, SubmitInvoice, WallTime,
+};
+
 use super::payments::close_object;
-use crate::addition::Addition;
-use crate::audit::AuditEvent;
-use crate::command::SubmitInvoice;
-use crate::ids::{FencingToken, WallTime};
-use crate::ledger::lease::holders::end_lease_by_command;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase, Submission};
-use crate::rejection::Rejection;
-use crate::reply::{Reply, ReviewReason};
+use crate::ledger::lease::end_lease_by_command;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, Submission};
 
 /// Refuses a submission whose amount, currency, customer or due date differs from the recorded one,
 /// and names the first such field. With `due_at` None, any due date is accepted.

@@ -13,8 +13,30 @@
 //! - `invoices.rs` stores and closes invoices.
 
 pub(super) mod attempts;
-pub(super) mod causes;
-pub(super) mod ends;
-pub(super) mod invoices;
-pub(super) mod payments;
-pub(super) mod unsent;
+mod causes;
+mod ends;
+mod invoices;
+mod payments;
+mod unsent;
+
+pub(super) use attempts::{
+    MANUAL, add_open_attempt, allows_mode, check_charges_allowed, check_key, check_not_paused,
+    check_own_charges_allowed, look_up_in_ms, note_mode, open_attempt, open_attempt_view, own_key,
+    own_look_up_in_ms, take_over,
+};
+pub(super) use causes::{cause_of_code, decline_cause};
+pub(super) use ends::{
+    NextAttempt, end_request, keep_wait, record_decline, waits_for_object, withdraw_outdated,
+};
+pub(super) use invoices::{
+    check_not_charged, check_same_bill, close_invoice, put_in_review, review_if_unanswered,
+    store_submission,
+};
+pub(super) use payments::{
+    ReportedAttempt, attempt_paid_by, close_object, is_held_by, pin_amounts, return_to_own_attempt,
+    strike_charge,
+};
+pub(super) use unsent::{
+    awaits_look_up_to_cancel, is_suspended_for_look_up, note_new_payer, reopen_unsent,
+    unsent_attempt, withdraw_unsent,
+};

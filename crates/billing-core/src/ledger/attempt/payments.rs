@@ -2,14 +2,11 @@
 //! objects that workers must cancel. Decides nothing about the balance.
 
 use billing_leases::{Attempt, Proof};
+use billing_types::addition::Addition;
+use billing_types::limits::STRUCK_KEPT_MAX;
+use billing_types::{AmountMinor, AttemptNumber, Evidence, FencingToken, Reference, rule};
 
-use crate::addition::Addition;
-use crate::ids::{AmountMinor, AttemptNumber, Evidence, FencingToken, Reference};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Charge, Invoice};
-use crate::limits::STRUCK_KEPT_MAX;
-use crate::rule;
+use crate::ledger::record::{Charge, Context, Invoice, InvoiceHandle};
 
 /// The attempt under whose key a payment is reported.
 #[derive(Clone, Copy)]

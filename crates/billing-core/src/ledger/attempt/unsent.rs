@@ -4,15 +4,12 @@
 //! attempt ends all the same, so that its invoice can be cancelled, corrected or deferred.
 
 use billing_leases::{Attempt, Proof};
+use billing_types::addition::Addition;
+use billing_types::{
+    AttemptNumber, AttemptState, AuditEvent, ClusterTime, Detail, FencingToken, rule,
+};
 
-use crate::addition::Addition;
-use crate::audit::AuditEvent;
-use crate::ids::{AttemptNumber, ClusterTime, Detail, FencingToken};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::reply::AttemptState;
-use crate::rule;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// Returns the newest own attempt, if it has a key, and has ended by a holder's word after one
 /// has reported "not sent".

@@ -3,25 +3,23 @@
 //! depends on it.
 
 use billing_leases::Attempt;
+use billing_types::addition::Addition;
+use billing_types::limits::{
+    APPLICATION_AWAITED_MS, BEGINS_REFUSED_MS, OTHER_PAYMENT_AWAITED_MS, PENDING_OVERDUE_MS,
+    REQUEST_DECLINES_MAX, STALLED_AFTER_MS,
+};
+use billing_types::order::{Order, OrderStage};
+use billing_types::own_charge::{BeginRefusal, RefusedBegins};
+use billing_types::own_payment::{Pending, TrackedPayment};
+use billing_types::{
+    Collection, FencingToken, InvoiceStatus, PersonReason, StopReason, UnpaidCause, WallTime,
+};
 
 use super::deferrals::own_due_at;
 use super::matters::{asks_for_total, awaits_payment_for_version, open_matter};
 use super::workers::{Workers, running_workers};
-use crate::addition::Addition;
-use crate::collection::{Collection, PersonReason, UnpaidCause};
-use crate::debt::StopReason;
-use crate::ids::{FencingToken, WallTime};
-use crate::ledger::attempt::attempts::{MANUAL, check_own_charges_allowed};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::limits::{
-    APPLICATION_AWAITED_MS, BEGINS_REFUSED_MS, OTHER_PAYMENT_AWAITED_MS, PENDING_OVERDUE_MS,
-    REQUEST_DECLINES_MAX, STALLED_AFTER_MS,
-};
-use crate::order::{Order, OrderStage};
-use crate::own_charge::{BeginRefusal, RefusedBegins};
-use crate::own_payment::{Pending, TrackedPayment};
-use crate::reply::InvoiceStatus;
+use crate::ledger::attempt::{MANUAL, check_own_charges_allowed};
+use crate::ledger::record::{Context, Invoice, Phase};
 
 /// Returns the invoice's case at the time `wall`, or None if it is finished or only leased.
 pub(crate) fn case_of(

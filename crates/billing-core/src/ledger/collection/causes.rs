@@ -1,20 +1,17 @@
 //! Stores why a worker has left an invoice unpaid, and when an operator or an application last asked
 //! for a charge. Opens and ends no attempt.
 
-use super::case::lasting_reason;
-use crate::collection::{TriedMethods, Unpaid, UnpaidCause};
-use crate::command::{
-    AttemptOutcome, Command, FinishOwnCharge, OwnOutcome, ReportUnpaid, Retry, SettleCharge,
-    UnpaidStep,
+use billing_types::limits::TRIED_METHODS_MAX;
+use billing_types::{
+    AttemptOutcome, Command, FinishOwnCharge, IdempotencyKey, InvoiceId, MethodId, OwnOutcome,
+    Owner, ReportUnpaid, Retry, SettleCharge, StopReason, TriedMethods, Unpaid, UnpaidCause,
+    UnpaidStep, WallTime,
 };
-use crate::debt::{Owner, StopReason};
-use crate::ids::{IdempotencyKey, InvoiceId, MethodId, WallTime};
-use crate::ledger::attempt::causes::cause_of_code;
-use crate::ledger::money::after_attempt::forget_amount_refusals;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
-use crate::limits::TRIED_METHODS_MAX;
+
+use super::case::lasting_reason;
+use crate::ledger::attempt::cause_of_code;
+use crate::ledger::money::forget_amount_refusals;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// What a command says about the collection of its invoice.
 #[derive(Clone, Copy)]

@@ -2,17 +2,13 @@
 //!
 //! Claims and every kind of begin read that day beside the due date, so old workers obey it too.
 
-use crate::addition::Addition;
-use crate::collection::Deferral;
-use crate::day::Day;
-use crate::ids::WallTime;
-use crate::ledger::attempt::ends::end_request;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::limits::{DEFERRAL_DAYS_MAX, DEFERRAL_NOTE_BYTES_MAX};
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
+use billing_types::addition::Addition;
+use billing_types::limits::{DEFERRAL_DAYS_MAX, DEFERRAL_NOTE_BYTES_MAX};
+use billing_types::rejection::invalid;
+use billing_types::{Day, Deferral, Rejection, Reply, WallTime};
+
+use crate::ledger::attempt::end_request;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// Sets the deferral of an unsettled invoice, or lifts it. A repeat changes nothing.
 pub(crate) fn defer(

@@ -3,15 +3,12 @@
 use std::collections::BTreeMap;
 
 use billing_account::{Account, keeps_nothing};
+use billing_types::order::UncheckedRepeats;
+use billing_types::own_payment::EarlyNews;
+use billing_types::{PaymentStatus, PersonReason, ReportPayment, rule};
 
-use crate::collection::PersonReason;
-use crate::command::{PaymentStatus, ReportPayment};
-use crate::ledger::money::next_step::step_outside_review;
-use crate::ledger::money::unrecorded::open_unrecorded_news;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::order::UncheckedRepeats;
-use crate::own_payment::EarlyNews;
-use crate::rule;
+use crate::ledger::money::{open_unrecorded_news, step_outside_review};
+use crate::ledger::record::{Invoice, Phase};
 
 /// Returns why a person must look at the invoice in any status, even if it is PAID. A review
 /// comes first, unless it only waits for the dispute.

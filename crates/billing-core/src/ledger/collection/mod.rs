@@ -5,8 +5,21 @@
 //! - `causes.rs` stores why an invoice is unpaid, and `workers.rs` which workers run.
 //! - `deferrals.rs` keeps an invoice from being charged before a day.
 
-pub(super) mod case;
-pub(super) mod causes;
-pub(super) mod deferrals;
-pub(super) mod matters;
-pub(super) mod workers;
+mod case;
+mod causes;
+mod deferrals;
+mod matters;
+mod workers;
+
+pub(super) use case::{
+    attempted_or_due_at, awaits_customer_since, case_of, needs_person, standing_refusals,
+};
+pub(super) use causes::{Note, store_note};
+pub(super) use deferrals::{defer, own_due_at};
+pub(super) use matters::{
+    asks_about_version, asks_for_total, asks_only_about_version, awaits_payment_for_version,
+    has_late_return, open_matter, repeats_to_check,
+};
+pub(super) use workers::{
+    ServedLanes, lanes_served_by, note_worker, running_workers, would_note_worker,
+};

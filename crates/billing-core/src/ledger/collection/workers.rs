@@ -1,14 +1,14 @@
 //! Knows which kinds of workers run. A worker counts from its first claim until its session ends.
 //! Claims do not depend on this record.
 
-use crate::collection::{PersonReason, WorkerGroup};
-use crate::command::{ClaimWork, ProviderAccount};
-use crate::ids::{ProviderId, SessionId, SourceId};
-use crate::ledger::attempt::attempts::allows_mode;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::state::{Invoice, Lane};
-use crate::limits::{WORKER_GROUPS_MAX, WORKER_SESSIONS_MAX};
-use crate::rule;
+use billing_types::collection::WorkerGroup;
+use billing_types::limits::{WORKER_GROUPS_MAX, WORKER_SESSIONS_MAX};
+use billing_types::{
+    ClaimWork, PersonReason, ProviderAccount, ProviderId, SessionId, SourceId, rule,
+};
+
+use crate::ledger::attempt::allows_mode;
+use crate::ledger::record::{Context, Invoice, Lane};
 
 /// The workers that run now.
 pub(crate) struct Workers<'a> {

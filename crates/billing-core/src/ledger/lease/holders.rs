@@ -1,12 +1,9 @@
 //! Reads and ends an invoice's lease.
 
 use billing_leases::LeaseEnd;
+use billing_types::{LeaseView, Rejection};
 
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::rejection::Rejection;
-use crate::reply::LeaseView;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// Returns the invoice's lease as clients see it, or None if the invoice is free.
 pub(crate) fn lease_view(cx: &Context, invoice: &Invoice) -> Option<LeaseView> {

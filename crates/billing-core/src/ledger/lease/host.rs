@@ -1,12 +1,9 @@
 //! Lends the context to `billing-leases`, so that a rule can end the lease of its own invoice.
 
 use billing_leases::{Now, SessionTable, SlotHost};
+use billing_types::{AttemptNumber, AuditEvent, FencingToken, InvoiceId};
 
-use crate::audit::AuditEvent;
-use crate::ids::{AttemptNumber, FencingToken, InvoiceId};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Phase, backoff_ms};
+use crate::ledger::record::{Context, InvoiceHandle, Phase, backoff_ms};
 
 impl SlotHost for Context {
     type Invoice = InvoiceHandle;

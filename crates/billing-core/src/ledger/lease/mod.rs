@@ -2,3 +2,7 @@
 
 pub(super) mod holders;
 mod host;
+
+pub(super) use holders::{
+    end_lease, end_lease_by_command, held_by_other, lease_refusal, lease_view,
+};

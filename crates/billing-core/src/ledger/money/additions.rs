@@ -1,9 +1,9 @@
 //! The places at which the money rules of later releases leave those of release 5. Each is one
 //! named branch, so that the rules themselves ask for no release.
 
-use crate::addition::Addition;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
+use billing_types::addition::Addition;
+
+use crate::ledger::record::{Context, InvoiceHandle};
 
 /// Whether an operator who keeps a part payment of a cancelled invoice leaves the rest cancelled.
 /// Release 5 takes that part for the whole debt, and keeps no second payment.

@@ -2,20 +2,12 @@
 //! request, its declines and its earlier attempts.
 
 use billing_leases::{Attempt, Proof};
+use billing_types::order::{Order, OrderStage};
+use billing_types::{AttemptState, AuditEvent, Owner, RetryInMs, ReviewReason, UnpaidCause, rule};
 
 use super::journal::open_journal;
-use crate::audit::AuditEvent;
-use crate::collection::UnpaidCause;
-use crate::debt::Owner;
-use crate::ids::RetryInMs;
-use crate::ledger::attempt::causes::decline_cause;
-use crate::ledger::attempt::invoices::{close_invoice, put_in_review};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::order::{Order, OrderStage};
-use crate::reply::{AttemptState, ReviewReason};
-use crate::rule;
+use crate::ledger::attempt::{close_invoice, decline_cause, put_in_review};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// Whether a dispute, a strike, an operator's "not charged" or its row has left every restart
 /// of the invoice to an operator.

@@ -1,16 +1,12 @@
 //! Ends an attempt that has not charged, and decides whether and when the next one may begin.
 
 use billing_leases::Proof;
+use billing_types::{AuditEvent, RetryInMs};
 
 use super::after_attempt::after_attempt;
 use super::status::decide_by_balance;
-use crate::audit::AuditEvent;
-use crate::ids::RetryInMs;
-use crate::ledger::attempt::ends::NextAttempt;
-use crate::ledger::attempt::invoices::close_invoice;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Phase, backoff_ms};
+use crate::ledger::attempt::{NextAttempt, close_invoice};
+use crate::ledger::record::{Context, InvoiceHandle, Phase, backoff_ms};
 
 /// Ends the unresolved attempt with `proof` that the customer was not charged. The invoice is
 /// then tried again later, or becomes FAILED. If an operator has withdrawn it, it becomes

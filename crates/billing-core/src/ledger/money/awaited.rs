@@ -5,21 +5,16 @@
 //! have.
 
 use billing_account::{Account, Line};
+use billing_types::journal::{FactKind, Origin};
+use billing_types::rejection::invalid;
+use billing_types::{Awaited, Doubt, RecordEntry, Reference, Rejection, Reply, rule};
 
 use super::change::{append_facts, change_money};
 use super::entries::{check_entry, record_entry, record_kind};
 use super::journal::check_room;
 use super::status::MoneyChangeCause;
-use crate::command::RecordEntry;
-use crate::debt::Awaited;
-use crate::ids::Reference;
-use crate::journal::{Doubt, FactKind, Origin};
-use crate::ledger::own_charge::payment::news::record_early_news;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
-use crate::rule;
+use crate::ledger::own_charge::record_early_news;
+use crate::ledger::record::{Context, InvoiceHandle};
 
 /// Records an entry that may arrive before its invoice. If the debt is not stated yet, the
 /// entry waits for it. For example, the customer transfers 30 before the application states 80.

@@ -4,29 +4,25 @@ use std::sync::Arc;
 
 use billing_account::Account;
 use billing_leases::Attempt;
+use billing_types::addition::Addition;
+use billing_types::entry::Closing;
+use billing_types::journal::FactKind;
+use billing_types::{
+    AttemptNumber, AttemptState, AuditEvent, Awaited, CancelDebt, FencingToken, Rejection, Reply,
+    ReviewReason, StopReason,
+};
 
 use super::additions::cancels_credited;
 use super::journal::{append_fact, follow_journal, open_journal};
 use super::one_sum::adopt_one_sum;
 use super::status::{MoneyChangeCause, decide_status, review_reason, suspend_schedule};
 use super::waivers::{asks_about_cancellation, give_up_with_cancellation};
-use crate::addition::Addition;
-use crate::audit::AuditEvent;
-use crate::command::CancelDebt;
-use crate::debt::{Awaited, StopReason};
-use crate::entry::Closing;
-use crate::ids::{AttemptNumber, FencingToken};
-use crate::journal::FactKind;
-use crate::ledger::attempt::attempts::look_up_in_ms;
-use crate::ledger::attempt::invoices::{check_not_charged, review_if_unanswered};
-use crate::ledger::attempt::payments::close_object;
-use crate::ledger::attempt::unsent::{awaits_look_up_to_cancel, withdraw_unsent};
-use crate::ledger::lease::holders::end_lease_by_command;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::rejection::Rejection;
-use crate::reply::{AttemptState, Reply, ReviewReason};
+use crate::ledger::attempt::{
+    awaits_look_up_to_cancel, check_not_charged, close_object, look_up_in_ms, review_if_unanswered,
+    withdraw_unsent,
+};
+use crate::ledger::lease::end_lease_by_command;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// Whether a cancellation needs a withdrawn attempt, because the provider object of an ended
 /// attempt can still be paid, as in the customer's browser. Refuses if the numbers are used up.

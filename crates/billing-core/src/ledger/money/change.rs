@@ -2,6 +2,10 @@
 //! its provider object is marked for cancellation, and the balance decides the status.
 
 use billing_account::{Account, Question};
+use billing_types::addition::Addition;
+use billing_types::journal::{Fact, FactKind, Origin};
+use billing_types::limits::CORRECTION_GRACE_MS;
+use billing_types::{AuditEvent, LostChangeKind, OwnDebt, Rejection, Reply, rule};
 
 use super::after_attempt::{after_attempt, forget_amount_refusals};
 use super::early_entries::match_early_entries;
@@ -12,21 +16,8 @@ use super::status::{
     MoneyChangeCause, decide_status, is_in_review_for_lost_change, is_stopped_by_loss,
     needs_operator, review_reason,
 };
-use crate::addition::Addition;
-use crate::audit::AuditEvent;
-use crate::journal::{Fact, FactKind, Origin};
-use crate::ledger::attempt::ends::{end_request, withdraw_outdated};
-use crate::ledger::attempt::invoices::close_invoice;
-use crate::ledger::attempt::payments::close_object;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::limits::CORRECTION_GRACE_MS;
-use crate::lost_change::LostChangeKind;
-use crate::own_charge::OwnDebt;
-use crate::rejection::Rejection;
-use crate::reply::Reply;
-use crate::rule;
+use crate::ledger::attempt::{close_invoice, close_object, end_request, withdraw_outdated};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// Lets a cancelled invoice need a person if a loss has lowered what it keeps. `account` is that
 /// after the change of money, and `owed_before` is from before it.

@@ -3,27 +3,24 @@
 //! newer one. Each version is a *statement*. See docs/internals/debts.md.
 
 use billing_account::Question;
+use billing_types::journal::FactKind;
+use billing_types::limits::FORMER_PAYERS_MAX;
+use billing_types::rejection::invalid;
+use billing_types::{
+    CustomerId, FormerPayer, Owner, Rejection, Reply, StateDebt, Stated, StopReason, SubmitInvoice,
+};
 
 use super::after_attempt::forget_amount_refusals;
 use super::awaited::admit_early_entries;
 use super::change::{append_facts, change_money};
 use super::journal::{append_fact, check_room};
 use super::status::MoneyChangeCause;
-use crate::command::{StateDebt, SubmitInvoice};
-use crate::debt::{FormerPayer, Owner, Stated, StopReason};
-use crate::ids::CustomerId;
-use crate::journal::FactKind;
-use crate::ledger::attempt::ends::{end_request, withdraw_outdated};
-use crate::ledger::attempt::invoices::{check_not_charged, check_same_bill, store_submission};
-use crate::ledger::attempt::payments::{close_object, pin_amounts};
-use crate::ledger::attempt::unsent::note_new_payer;
-use crate::ledger::lease::holders::held_by_other;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::{InvoiceHandle, UNCHANGED};
-use crate::ledger::record::state::{Invoice, Phase, Submission};
-use crate::limits::FORMER_PAYERS_MAX;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
+use crate::ledger::attempt::{
+    check_not_charged, check_same_bill, close_object, end_request, note_new_payer, pin_amounts,
+    store_submission, withdraw_outdated,
+};
+use crate::ledger::lease::held_by_other;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, Submission, UNCHANGED};
 
 /// What the amount of a statement is.
 #[derive(Clone, Copy)]

@@ -1,6 +1,11 @@
 //! An operator's answers to the account's questions. Each is a fact, and changes no other fact.
 
 use billing_account::{Account, Line, Question};
+use billing_types::journal::{FactKind, Origin};
+use billing_types::rejection::invalid;
+use billing_types::{
+    AuditEvent, Charged, FencingToken, Reference, Rejection, Reply, ResolveCharge,
+};
 
 use super::additions::keeps_each_late_payment;
 use super::change::{append_facts, change_money};
@@ -8,15 +13,8 @@ use super::entries::record_outcome;
 use super::journal::{append_fact, check_room, follow_journal, new_fact};
 use super::payers::count_payment;
 use super::status::{MoneyChangeCause, is_in_review_for_lost_change};
-use crate::audit::AuditEvent;
-use crate::command::{Charged, ResolveCharge};
-use crate::ids::{FencingToken, Reference};
-use crate::journal::{FactKind, Origin};
-use crate::ledger::attempt::payments::{ReportedAttempt, attempt_paid_by};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
+use crate::ledger::attempt::{ReportedAttempt, attempt_paid_by};
+use crate::ledger::record::{Context, InvoiceHandle};
 
 /// Takes the strike of a payment back, because the provider shows that payment as the result of
 /// the unresolved attempt. Its refunds and disputes count again too. Without such an attempt,

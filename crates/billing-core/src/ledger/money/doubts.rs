@@ -2,19 +2,16 @@
 //! Keeps the dates by which the ledger knows which way its money has last moved.
 
 use billing_account::{Account, Book, Line};
+use billing_types::addition::Addition;
+use billing_types::journal::{FactKind, Origin};
+use billing_types::limits::DAY_MS;
+use billing_types::own_payment::ReturnDates;
+use billing_types::{
+    AmountMinor, Doubt, EntryKind, Reference, TimeRange, VoidReason, WallTime, rule,
+};
 
 use super::journal::append_from;
-use crate::addition::Addition;
-use crate::entry::{EntryKind, VoidReason};
-use crate::ids::{AmountMinor, Reference, WallTime};
-use crate::journal::{Doubt, FactKind, Origin};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
-use crate::limits::DAY_MS;
-use crate::own_payment::ReturnDates;
-use crate::rule;
-use crate::time_range::TimeRange;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Whether the entry has no date of its own.
 pub(crate) fn has_assumed_date(invoice: &Invoice, account: &Account, line: &Line) -> bool {

@@ -1,15 +1,11 @@
 //! Compares the entries that have arrived before their invoice with its debt, once that is stated.
 
 use billing_account::{Account, Line};
+use billing_types::journal::{FactKind, Origin, Posting};
+use billing_types::{AmountMinor, Awaited, Doubt, EntryKind, Owner};
 
 use super::journal::{append_from, new_fact, note_money_in};
-use crate::debt::{Awaited, Owner};
-use crate::entry::EntryKind;
-use crate::ids::AmountMinor;
-use crate::journal::{Doubt, FactKind, Origin, Posting};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Compares the entries that arrived early with the debt that is now stated. Gives an amount to
 /// an entry for the rest, and doubts the entries that do not fit. Notes the outside payments,

@@ -2,6 +2,14 @@
 //! that is known changes nothing.
 
 use billing_account::{Account, Line, Question};
+use billing_types::entry::Row;
+use billing_types::journal::{FactKind, Origin, Posting};
+use billing_types::rejection::invalid;
+use billing_types::{
+    AmountMinor, AttemptNumber, AttemptState, AuditEvent, Charged, Doubt, EntryKind, FencingToken,
+    MarkInvoicePaid, Money, Owner, RecordEntry, Reference, Rejection, Reply, ReviewReason, Stated,
+    VoidReason,
+};
 
 use super::additions::takes_totals;
 use super::change::change_money;
@@ -16,22 +24,11 @@ use super::second_ids::{
 use super::status::MoneyChangeCause;
 use super::unchecked::note_unchecked_payment;
 use super::waivers::give_up_with_cancellation;
-use crate::audit::AuditEvent;
-use crate::command::{Charged, MarkInvoicePaid, RecordEntry};
-use crate::debt::{Owner, Stated};
-use crate::entry::{EntryKind, Row, VoidReason};
-use crate::ids::{AmountMinor, AttemptNumber, FencingToken, Reference};
-use crate::journal::{Doubt, FactKind, Origin, Posting};
-use crate::ledger::attempt::attempts::check_key;
-use crate::ledger::attempt::invoices::{check_not_charged, put_in_review};
-use crate::ledger::attempt::payments::{ReportedAttempt, attempt_paid_by, is_held_by};
-use crate::ledger::lease::holders::end_lease_by_command;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Charge, Invoice, Phase};
-use crate::money::Money;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::{AttemptState, Reply, ReviewReason};
+use crate::ledger::attempt::{
+    ReportedAttempt, attempt_paid_by, check_key, check_not_charged, is_held_by, put_in_review,
+};
+use crate::ledger::lease::end_lease_by_command;
+use crate::ledger::record::{Charge, Context, Invoice, InvoiceHandle, Phase};
 
 /// The amount of an entry that names none: the amount due, or else the gap.
 fn rest_of(account: &Account) -> u64 {

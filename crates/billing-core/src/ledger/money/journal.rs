@@ -3,23 +3,19 @@
 use std::sync::Arc;
 
 use billing_account::{Account, is_correction};
+use billing_types::journal::{Fact, FactKind, Origin, Posting};
+use billing_types::limits::{ENTRIES_MAX, FACTS_MAX, FACTS_RESERVED, STRUCK_KEPT_MAX};
+use billing_types::order::SuspendedSchedule;
+use billing_types::rejection::invalid;
+use billing_types::{
+    Alarm, AmountMinor, AuditEvent, Bound, EntryDate, Evidence, FencingToken, InvoiceId,
+    RecordEntry, Reference, Rejection, ReviewReason, VoidReason,
+};
 
 use super::additions::note_correction;
 use super::older::{drop_older_fields, may_have_failed};
-use crate::audit::AuditEvent;
-use crate::command::RecordEntry;
-use crate::entry::VoidReason;
-use crate::ids::{AmountMinor, Evidence, FencingToken, InvoiceId, Reference};
-use crate::journal::{EntryDate, Fact, FactKind, Origin, Posting};
-use crate::ledger::attempt::payments::{return_to_own_attempt, strike_charge};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Phase;
-use crate::ledger::record::state::{Charge, Invoice};
-use crate::limits::{ENTRIES_MAX, FACTS_MAX, FACTS_RESERVED, STRUCK_KEPT_MAX};
-use crate::order::SuspendedSchedule;
-use crate::rejection::{Bound, Rejection, invalid};
-use crate::reply::{Alarm, ReviewReason};
+use crate::ledger::attempt::{return_to_own_attempt, strike_charge};
+use crate::ledger::record::{Charge, Context, Invoice, InvoiceHandle, Phase};
 
 /// A void entry makes room for a new one, until the journal is full.
 pub(crate) fn check_entry_limit(invoice: &Invoice, account: &Account) -> Result<(), Rejection> {

@@ -20,27 +20,74 @@
 //! `next_step.rs` says what a person must do about the account. `older/` converts the records of earlier
 //! releases, and `additions.rs` has the places at which those releases differ.
 
-pub(super) mod additions;
-pub(super) mod after_attempt;
-pub(super) mod attempt_end;
-pub(super) mod awaited;
-pub(super) mod cancellation;
-pub(super) mod change;
-pub(super) mod debts;
-pub(super) mod decisions;
-pub(super) mod doubts;
+mod additions;
+mod after_attempt;
+mod attempt_end;
+mod awaited;
+mod cancellation;
+mod change;
+mod debts;
+mod decisions;
+mod doubts;
 mod early_entries;
-pub(super) mod entries;
+mod entries;
 pub(super) mod journal;
-pub(super) mod next_step;
-pub(super) mod older;
-pub(super) mod one_sum;
-pub(super) mod payers;
-pub(super) mod requeue;
-pub(super) mod returns;
-pub(super) mod second_ids;
-pub(super) mod status;
-pub(super) mod unchecked;
-pub(super) mod undo;
-pub(super) mod unrecorded;
-pub(super) mod waivers;
+mod next_step;
+mod older;
+mod one_sum;
+mod payers;
+mod requeue;
+mod returns;
+mod second_ids;
+mod status;
+mod unchecked;
+mod undo;
+mod unrecorded;
+mod waivers;
+
+pub(super) use additions::takes_totals;
+pub(super) use after_attempt::{
+    after_attempt, forget_amount_refusals, needs_operator_to_restart, reopen_contradicted_attempt,
+};
+pub(super) use attempt_end::end_without_charge;
+pub(super) use awaited::{admit_early_entries, confirm_early_entry, record_early};
+pub(super) use cancellation::{cancel_debt, cancel_invoice, needs_withdrawal, withdraw_invoice};
+pub(super) use change::{adopt_one_sum_for_version, append_facts, change_money, follow_one_sum};
+pub(super) use debts::{
+    apply_statement, check_no_running_payment, check_owner, is_untouched, state_debt,
+    state_open_amount, store_correction, submit_invoice,
+};
+pub(super) use decisions::{
+    accept_new_rules, accept_other_customer, accept_payments, explain_refund, resolve_struck,
+};
+pub(super) use doubts::{
+    BackKind, Direction, dates_of_return, direction_of, doubt_money_back, doubt_unclear_reversal,
+    has_assumed_date, store_return_dates, suspect_reversal, twins,
+};
+pub(super) use entries::{
+    check_entry, doubt_after_lowering, mark_paid, record_doubted_money_in, record_entry,
+    record_money_in, record_outcome,
+};
+pub(super) use journal::{
+    append_fact, append_from, audit_entry, check_entry_limit, check_facts, check_room, new_fact,
+    open_journal, posting_of, raise_alarm,
+};
+pub(super) use next_step::{
+    step, step_about_entry, step_about_lost_change, step_about_overpayment, step_outside_review,
+};
+pub(super) use older::status::{
+    MoneyChangeCauseV4, count_disputes_in_question_v4, decide_by_balance_v4, give_up_rest_v4,
+    needs_operator_v4, owe_again_v4,
+};
+pub(super) use one_sum::is_read_alike;
+pub(super) use payers::{count_payment, has_payer, is_new_of_other_customer, paid_by};
+pub(super) use requeue::{audit_rise, requeue_invoice, retry_invoice};
+pub(super) use returns::{count_again, dispute_stage, payment_of, record_return, reverse, verify};
+pub(super) use second_ids::{asks_about_second_id, derived_id};
+pub(super) use status::{MoneyChangeCause, decide_by_balance, needs_review, review_reason};
+pub(super) use unchecked::{note_payments_checked, note_unchecked_from, note_unchecked_payment};
+pub(super) use undo::{audit_correction, correct_entry, strike_entry, undo_action};
+pub(super) use unrecorded::{
+    check_news_recorded, has_money_back_of, kind_of_money_back, open_unrecorded_news,
+};
+pub(super) use waivers::waiver;

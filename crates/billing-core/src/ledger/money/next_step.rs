@@ -4,10 +4,7 @@
 use std::cmp::Reverse;
 
 use billing_account::{Account, Line, Question};
-
-use crate::debt::{InvoiceNextStep, NextStepKind};
-use crate::entry::EntryKind;
-use crate::ids::Reference;
+use billing_types::{EntryKind, InvoiceNextStep, NextStepKind, Reference};
 
 pub(crate) fn step(kind: NextStepKind, entry: Option<&Reference>, amount: u64) -> InvoiceNextStep {
     InvoiceNextStep {

@@ -1,17 +1,14 @@
 //! Marks the journal of an own invoice, from where on it has one sum. See docs/internals/own-sum.md.
 
-use billing_account::Question;
+use billing_account::{Account, Question};
+use billing_types::EntryKind;
+use billing_types::addition::Addition;
+use billing_types::journal::{Fact, FactKind, Origin};
 
 use super::journal::{append_from, new_fact, open_journal};
 use super::older::one_sum::{count_accepted_version, count_waiting_total};
 use super::waivers::{add_waiver, explain_refunds};
-use crate::addition::Addition;
-use crate::entry::EntryKind;
-use crate::journal::{Fact, FactKind, Origin};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use billing_account::Account;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 pub(super) fn lacks_one_sum(cx: &Context, invoice: &Invoice) -> bool {
     cx.has(Addition::OneSum)

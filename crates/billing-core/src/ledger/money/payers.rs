@@ -5,16 +5,13 @@
 //! other shop must not lower Ana's 80. But Ben may also be her employer, so only a person knows.
 
 use billing_account::{Account, Line};
+use billing_types::journal::{Fact, FactKind, Origin};
+use billing_types::{
+    AuditEvent, Evidence, FencingToken, PayingCustomer, RecordCustomerPayment, Reference,
+};
 
 use super::journal::{append_from, audit_entry, note_money_in};
-use crate::audit::AuditEvent;
-use crate::command::RecordCustomerPayment;
-use crate::entry::PayingCustomer;
-use crate::ids::{Evidence, FencingToken, Reference};
-use crate::journal::{Fact, FactKind, Origin};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Lets each payment in question count if other facts answer the question: the debt names its
 /// customer now, or the merchant has assigned the payment to this invoice. `change_money` calls

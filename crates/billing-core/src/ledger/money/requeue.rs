@@ -1,25 +1,20 @@
 //! Lets an invoice be charged again, or sooner, on a person's word.
 
 use billing_account::{Account, Question};
+use billing_types::journal::FactKind;
+use billing_types::order::BeforeCustomer;
+use billing_types::rejection::invalid;
+use billing_types::{
+    AmountMinor, AuditEvent, ClusterTime, FencingToken, Owner, Rejection, Reply, RequeueInvoice,
+    RetryInvoice, Rise, StopReason, rule,
+};
 
 use super::change::append_facts;
 use super::journal::{append_fact, check_room, follow_journal, new_fact, open_journal};
 use super::status::{MoneyChangeCause, review_reason};
 use super::unrecorded::check_news_recorded;
-use crate::audit::AuditEvent;
-use crate::command::{RequeueInvoice, RetryInvoice};
-use crate::debt::{Owner, StopReason};
-use crate::ids::{AmountMinor, ClusterTime, FencingToken};
-use crate::journal::FactKind;
-use crate::ledger::attempt::invoices::{check_not_charged, review_if_unanswered};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::order::BeforeCustomer;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
-use crate::row_question::Rise;
-use crate::rule;
+use crate::ledger::attempt::{check_not_charged, review_if_unanswered};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// Makes a FAILED, CANCELLED or REVIEW invoice PENDING again, with a fresh retry schedule.
 /// Refused while an attempt is unresolved, payments are in REVIEW or look-ups are in question,

@@ -1,6 +1,14 @@
 //! Records the money that goes back from a payment, and what reverses that. Each is a fact in the journal.
 
 use billing_account::{Account, Line};
+use billing_types::addition::Addition;
+use billing_types::journal::{Fact, FactKind, Origin, Posting};
+use billing_types::rejection::invalid;
+use billing_types::{
+    AmountMinor, AuditEvent, Detail, DisputeStage, Doubt, EntryKind, Evidence, FencingToken,
+    InvoiceStatus, Money, PaymentNews, RecordEntry, Reference, Rejection, Reply, ReportOnPayment,
+    VoidReason,
+};
 
 use super::change::change_money;
 use super::doubts::doubt_money_back;
@@ -8,17 +16,7 @@ use super::journal::{
     append_fact, audit_entry, check_entry_limit, check_room, new_fact, open_journal, posting_of,
 };
 use super::status::MoneyChangeCause;
-use crate::addition::Addition;
-use crate::audit::AuditEvent;
-use crate::command::{PaymentNews, RecordEntry, ReportOnPayment};
-use crate::entry::{EntryKind, VoidReason};
-use crate::ids::{AmountMinor, Detail, Evidence, FencingToken, Reference};
-use crate::journal::{DisputeStage, Doubt, Fact, FactKind, Origin, Posting};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::money::Money;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::{InvoiceStatus, Reply};
+use crate::ledger::record::{Context, InvoiceHandle};
 
 /// Records a refund or a lost dispute. It counts for at most what such entries have left of the
 /// payment, and an operator cannot type more.

@@ -4,25 +4,19 @@
 use std::borrow::Cow;
 
 use billing_leases::{Attempt, Proof};
+use billing_types::addition::Addition;
+use billing_types::journal::{FactKind, Posting};
+use billing_types::own_charge::PaymentAlias;
+use billing_types::{
+    AttemptNumber, Doubt, EntryKind, IdempotencyKey, RecordEntry, Reference, Rejection, Reply, rule,
+};
 
 use super::change::change_money;
 use super::journal::append_fact;
 use super::status::MoneyChangeCause;
 use super::unchecked::audit_named_payment;
-use crate::addition::Addition;
-use crate::command::RecordEntry;
-use crate::entry::EntryKind;
-use crate::ids::{AttemptNumber, IdempotencyKey, Reference};
-use crate::journal::{Doubt, FactKind, Posting};
-use crate::ledger::attempt::attempts::own_key;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::payments::usable_id;
-use crate::ledger::record::state::Invoice;
-use crate::own_charge::PaymentAlias;
-use crate::rejection::Rejection;
-use crate::reply::Reply;
-use crate::rule;
+use crate::ledger::attempt::own_key;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, usable_id};
 
 /// Returns the id under which to record a payment of attempt `number`. That is the id of an own
 /// attempt's first payment, unless both reports have named different ids of the provider.

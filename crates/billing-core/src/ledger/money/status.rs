@@ -1,23 +1,18 @@
 //! Sets the status that an invoice's account asks for, and says why it needs a review.
 
 use billing_account::{Account, Question};
+use billing_types::debt::ROW_CLOSED;
+use billing_types::journal::{FactKind, Origin};
+use billing_types::order::{OrderStage, SuspendedSchedule};
+use billing_types::{AuditEvent, Evidence, ReviewReason, UnpaidCause, rule};
 
 use super::additions::count_excess_alarm;
 use super::journal::{append_from, is_declined_for_good, new_fact, raise_alarm};
 use super::older::status::{MoneyChangeCauseV4, decide_by_balance_v4};
-use crate::audit::AuditEvent;
-use crate::collection::UnpaidCause;
-use crate::debt::ROW_CLOSED;
-use crate::ids::Evidence;
-use crate::journal::{FactKind, Origin};
-use crate::ledger::attempt::invoices::{close_invoice, put_in_review, review_if_unanswered};
-use crate::ledger::attempt::unsent::{is_suspended_for_look_up, withdraw_unsent};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::order::{OrderStage, SuspendedSchedule};
-use crate::reply::ReviewReason;
-use crate::rule;
+use crate::ledger::attempt::{
+    close_invoice, is_suspended_for_look_up, put_in_review, review_if_unanswered, withdraw_unsent,
+};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// The cause of a change in an invoice's money.
 #[derive(Clone, Copy, PartialEq, Eq)]

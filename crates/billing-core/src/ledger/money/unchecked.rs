@@ -1,13 +1,11 @@
 //! Remembers which audit records have own payments whose ids the leader has not checked. `apply`
 //! compares no ids itself, because it reads no archive.
 
-use crate::addition::Addition;
-use crate::audit::AuditEvent;
-use crate::ids::{Evidence, FencingToken, Reference};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::state::Invoice;
+use billing_types::addition::Addition;
+use billing_types::{AuditEvent, Evidence, FencingToken, Reference, Reply};
+
+use crate::ledger::record::{Context, Invoice};
 use crate::payment_check::UncheckedPayments;
-use crate::reply::Reply;
 
 /// Notes that the newest audit record has a payment of this invoice, if that has own charges.
 pub(crate) fn note_unchecked_payment(cx: &mut Context, invoice: &Invoice) {

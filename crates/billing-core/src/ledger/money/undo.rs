@@ -5,6 +5,13 @@
 //! - A *strike* voids any entry. It gives the sums of an undo, but starts no charge.
 
 use billing_account::{Account, Line};
+use billing_types::journal::{Fact, FactKind, Origin};
+use billing_types::rejection::invalid;
+use billing_types::{
+    ActionKind, AmountMinor, AuditEvent, CorrectEntry, EntryDate, EntryKind, Evidence,
+    FencingToken, Reference, Rejection, Reply, StrikePayment, UndoAction, UndoWarning,
+    UndoableAction,
+};
 
 use super::additions::corrects_guessed_amounts;
 use super::change::{append_facts, change_money};
@@ -13,17 +20,7 @@ use super::entries::check_credit;
 use super::journal::{append_fact, check_entry_limit, check_room};
 use super::returns::audit_void;
 use super::status::MoneyChangeCause;
-use crate::audit::AuditEvent;
-use crate::command::{CorrectEntry, StrikePayment, UndoAction};
-use crate::entry::EntryKind;
-use crate::ids::{AmountMinor, Evidence, FencingToken, Reference};
-use crate::journal::{EntryDate, Fact, FactKind, Origin};
-use crate::journal_view::{ActionKind, UndoWarning, UndoableAction};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 pub(crate) fn strike_entry(
     cx: &mut Context,

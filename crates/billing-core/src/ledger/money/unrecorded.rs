@@ -1,13 +1,11 @@
 //! Finds the news about an own invoice that the ledger could not record, and no person has checked.
 
 use billing_account::Line;
+use billing_types::rejection::invalid;
+use billing_types::{AmountMinor, MoneyBack, PaymentStatus, Reference, Rejection, UnrecordedNews};
 
 use super::doubts::BackKind;
-use crate::command::{MoneyBack, PaymentStatus};
-use crate::ids::{AmountMinor, Reference};
-use crate::ledger::record::state::Invoice;
-use crate::own_payment::UnrecordedNews;
-use crate::rejection::{Rejection, invalid};
+use crate::ledger::record::Invoice;
 
 /// Returns the news that the ledger could not record, unless a person has checked it or the
 /// journal has come to show it, as when two ids are joined.

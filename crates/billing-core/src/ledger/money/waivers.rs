@@ -3,13 +3,11 @@
 use std::sync::Arc;
 
 use billing_account::{Account, Line, Returned};
+use billing_types::Reference;
+use billing_types::journal::{Fact, FactKind, Origin, Waiver};
 
 use super::journal::{append_from, new_fact, open_journal};
-use crate::ids::Reference;
-use crate::journal::{Fact, FactKind, Origin, Waiver};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Records what the invoice's cancellation gives up: all that is open.
 pub(super) fn give_up_with_cancellation(cx: &mut Context, invoice: &mut InvoiceHandle) {

@@ -1,16 +1,13 @@
 //! Ends an invoice's lease, or its need of a person, on an operator's word. Ends no attempt.
 
 use billing_leases::LeaseEnd;
+use billing_types::{ForceRelease, Rejection, Reply};
 
-use crate::command::ForceRelease;
-use crate::ledger::attempt::invoices::review_if_unanswered;
-use crate::ledger::collection::matters::has_late_return;
-use crate::ledger::lease::holders::end_lease;
-use crate::ledger::own_charge::invoice::waivers::give_up_open_sum;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::rejection::Rejection;
-use crate::reply::Reply;
+use crate::ledger::attempt::review_if_unanswered;
+use crate::ledger::collection::has_late_return;
+use crate::ledger::lease::end_lease;
+use crate::ledger::own_charge::give_up_open_sum;
+use crate::ledger::record::{Context, InvoiceHandle};
 
 /// Ends that need. Changes nothing without it.
 pub(crate) fn check_failed_refunds(

@@ -2,35 +2,25 @@
 
 use billing_account::Question;
 use billing_leases::Proof;
+use billing_types::journal::{FactKind, Origin};
+use billing_types::rejection::invalid;
+use billing_types::{
+    AttemptNumber, AttemptState, AuditEvent, Charged, EntryAnswer, EntryDate, FencingToken,
+    Rejection, Reply, Resolution, ResolveCharge, TimeRange, VoidReason,
+};
 
-use crate::audit::AuditEvent;
-use crate::command::{Charged, EntryAnswer, Resolution, ResolveCharge};
-use crate::entry::VoidReason;
-use crate::ids::{AttemptNumber, FencingToken};
-use crate::journal::{EntryDate, FactKind, Origin};
-use crate::ledger::attempt::attempts::check_key;
-use crate::ledger::attempt::ends::waits_for_object;
-use crate::ledger::attempt::invoices::close_invoice;
-use crate::ledger::attempt::payments::ReportedAttempt;
-use crate::ledger::collection::matters::asks_about_version;
-use crate::ledger::lease::holders::held_by_other;
-use crate::ledger::money::after_attempt::after_attempt;
-use crate::ledger::money::awaited::confirm_early_entry;
-use crate::ledger::money::decisions::{accept_other_customer, accept_payments, resolve_struck};
-use crate::ledger::money::entries::record_outcome;
-use crate::ledger::money::journal::{append_from, check_room};
-use crate::ledger::money::status::decide_by_balance;
-use crate::ledger::own_charge::invoice::waivers::confirm_own_payment;
-use crate::ledger::own_charge::payment::answers::{answer_entry, resolve_own_charged};
-use crate::ledger::own_charge::payment::dates::replace_date;
-use crate::ledger::own_charge::payment::tracked::entry_of;
-use crate::ledger::own_charge::permission::finish::resolve_own_not_charged;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::rejection::{Rejection, invalid};
-use crate::reply::{AttemptState, Reply};
-use crate::time_range::TimeRange;
+use crate::ledger::attempt::{ReportedAttempt, check_key, close_invoice, waits_for_object};
+use crate::ledger::collection::asks_about_version;
+use crate::ledger::lease::held_by_other;
+use crate::ledger::money::{
+    accept_other_customer, accept_payments, after_attempt, append_from, check_room,
+    confirm_early_entry, decide_by_balance, record_outcome, resolve_struck,
+};
+use crate::ledger::own_charge::{
+    answer_entry, confirm_own_payment, entry_of, replace_date, resolve_own_charged,
+    resolve_own_not_charged,
+};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// Records a payment that an operator has found. If it is recorded already, the operator
 /// thereby confirms that it pays the invoice.

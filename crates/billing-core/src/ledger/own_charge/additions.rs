@@ -1,14 +1,12 @@
 //! The places at which releases 6 and 7 leave today's rules for own charges. Each is one named
 //! branch. Rejections and reasons are part of a replay, so their words must not change either.
 
-use crate::addition::Addition;
-use crate::command::MoneyBack;
-use crate::ids::{AmountMinor, Reference};
-use crate::journal::Doubt;
-use crate::ledger::money::doubts::BackKind;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::state::Invoice;
-use crate::rejection::{Rejection, invalid};
+use billing_types::addition::Addition;
+use billing_types::rejection::invalid;
+use billing_types::{AmountMinor, Doubt, MoneyBack, Reference, Rejection};
+
+use crate::ledger::money::BackKind;
+use crate::ledger::record::{Context, Invoice};
 
 /// Returns the doubt as the release in use stores it. Release 7 has one for all causes.
 pub(super) fn stored_doubt(cx: &Context, doubt: Doubt) -> Doubt {

@@ -2,19 +2,15 @@
 //! person has ended it, and a holder's late report shows that it may have charged after all.
 
 use billing_leases::{Attempt, Proof};
+use billing_types::addition::Addition;
+use billing_types::{
+    AttemptNumber, AttemptState, AuditEvent, Evidence, FencingToken, OwnRetry, Resolution,
+    RetryInMs, ReviewReason,
+};
 
-use crate::addition::Addition;
-use crate::audit::AuditEvent;
-use crate::command::{OwnRetry, Resolution};
-use crate::ids::{AttemptNumber, Evidence, FencingToken, RetryInMs};
-use crate::ledger::attempt::ends::NextAttempt;
-use crate::ledger::attempt::invoices::close_invoice;
-use crate::ledger::money::after_attempt::reopen_contradicted_attempt;
-use crate::ledger::money::attempt_end::end_without_charge;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase, backoff_ms};
-use crate::reply::{AttemptState, ReviewReason};
+use crate::ledger::attempt::{NextAttempt, close_invoice};
+use crate::ledger::money::{end_without_charge, reopen_contradicted_attempt};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, backoff_ms};
 
 /// Returns when an attempt may follow a decline, if at all. The ledger's limit on retries also
 /// holds for a caller that names its waits, so that a person is told in the end.

@@ -16,8 +16,29 @@
 
 mod additions;
 mod attempt_end;
-pub(super) mod invoice;
-pub(super) mod next_call;
-pub(super) mod payment;
-pub(super) mod permission;
-pub(super) mod state;
+mod invoice;
+mod next_call;
+mod payment;
+mod permission;
+mod state;
+
+pub(super) use invoice::changes::{apply_change, follow_change, own_invoice_of};
+pub(super) use invoice::events::{all_entries, event_view_of};
+pub(super) use invoice::versions::{follow_version, raise_version};
+pub(super) use invoice::view::own_charge_view;
+pub(super) use invoice::waivers::{confirm_own_payment, give_up, give_up_open_sum, reopen};
+pub(super) use next_call::with_next_call;
+pub(super) use payment::answers::{answer_entry, resolve_own_charged};
+pub(super) use payment::dates::replace_date;
+pub(super) use payment::news::{question_shared_id, record_early_news, report_payment};
+pub(super) use payment::questions::is_own_excess_unsure;
+pub(super) use payment::reversals::is_only_implied;
+pub(super) use payment::tracked::{entry_of, holds_entry};
+pub(super) use permission::begin::{answer_without_new_permission, lease_request, permit};
+pub(super) use permission::debt::take_debt;
+pub(super) use permission::finish::{
+    finish_own_charge, resolve_own_not_charged, take_permission_back,
+};
+pub(super) use permission::look_up::{answer_look_up, check_look_up, resolve_by_export};
+pub(super) use permission::request::Begin;
+pub(super) use state::{check_is_own, own_refusal};

@@ -2,14 +2,12 @@
 //! advice: an earlier or a later call is as safe. Changes nothing.
 
 use billing_leases::Attempt;
+use billing_types::addition::Addition;
+use billing_types::limits::CALL_AGAIN_MS_MAX;
+use billing_types::{OwnChargeState, WallTime};
 
-use crate::addition::Addition;
-use crate::ids::WallTime;
-use crate::ledger::collection::case::needs_person;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::state::Invoice;
-use crate::limits::CALL_AGAIN_MS_MAX;
-use crate::own_charge::OwnChargeState;
+use crate::ledger::collection::needs_person;
+use crate::ledger::record::{Context, Invoice};
 
 /// The shortest advice, unless a key expires sooner.
 const SOON_MS: u64 = 1_000;

@@ -1,23 +1,20 @@
 //! Says why an application may not charge an invoice now, and which invoices are its own.
 
 use billing_leases::Attempt;
+use billing_types::rejection::invalid;
+use billing_types::{
+    AttemptState, AuditEvent, FencingToken, OwnChargeState, Owner, Rejection, Reply, ReviewReason,
+    StopReason,
+};
 
 use super::invoice::versions::{follow_version, reply_with};
-use crate::audit::AuditEvent;
-use crate::debt::{Owner, StopReason};
-use crate::ids::FencingToken;
-use crate::ledger::attempt::attempts::{check_own_charges_allowed, own_key, own_look_up_in_ms};
-use crate::ledger::attempt::invoices::{close_invoice, review_if_unanswered};
-use crate::ledger::collection::deferrals::own_due_at;
-use crate::ledger::lease::holders::lease_view;
-use crate::ledger::money::status::needs_review;
-use crate::ledger::money::unrecorded::open_unrecorded_news;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::own_charge::OwnChargeState;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::{AttemptState, Reply, ReviewReason};
+use crate::ledger::attempt::{
+    check_own_charges_allowed, close_invoice, own_key, own_look_up_in_ms, review_if_unanswered,
+};
+use crate::ledger::collection::own_due_at;
+use crate::ledger::lease::lease_view;
+use crate::ledger::money::{needs_review, open_unrecorded_news};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// Ends a report: brings the review in line with the attempt, and replies with what Begin would
 /// answer a caller that can continue it.

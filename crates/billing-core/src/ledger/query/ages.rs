@@ -1,14 +1,13 @@
 //! Finds out how long unfinished invoices have waited, for monitoring. Changes nothing.
 
 use billing_leases::Attempt;
+use billing_types::limits::PAGE_MAX;
+use billing_types::{InvoiceId, InvoiceStatus, ScanPage, WallTime};
 
 use super::reads::scan;
-use crate::ids::{InvoiceId, WallTime};
 use crate::ledger::Ledger;
-use crate::ledger::collection::case::attempted_or_due_at;
-use crate::ledger::record::state::Invoice;
-use crate::limits::PAGE_MAX;
-use crate::reply::{InvoiceStatus, ScanPage};
+use crate::ledger::collection::attempted_or_due_at;
+use crate::ledger::record::Invoice;
 
 impl Ledger {
     /// Returns a page of the times since which the invoices with this status have waited. The

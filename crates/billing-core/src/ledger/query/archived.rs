@@ -1,9 +1,10 @@
 //! Builds the view of an invoice from its archived record.
 
+use billing_types::InvoiceView;
+
 use super::reads::InvoiceFilter;
 use crate::ledger::Ledger;
-use crate::ledger::tables::packed::unpack;
-use crate::reply::InvoiceView;
+use crate::ledger::tables::unpack;
 
 impl Ledger {
     /// Returns an archived record as clients see it. None: it only keeps early news, or the bytes are

@@ -3,20 +3,21 @@
 //! All reads use the ledger's own wall time, so they agree. That time stands still in an idle
 //! cluster, until the leader finds with [`Ledger::unannounced`] that it makes a difference.
 
+use billing_types::sums_question::OpenMatters;
+use billing_types::{
+    Collection, CollectionFilter, InvoiceId, InvoiceView, PersonReason, ScanPage, Unfinished,
+    UnpaidCause, WallTime, unnamed,
+};
+
 use super::next_step::next_step_for_readers;
 use super::reads::scan;
-use crate::collection::{Collection, CollectionFilter, PersonReason, Unfinished, UnpaidCause};
-use crate::ids::{InvoiceId, WallTime};
 use crate::ledger::Ledger;
-use crate::ledger::apply::announce::has_news;
-use crate::ledger::collection::case::{awaits_customer_since, case_of};
-use crate::ledger::collection::matters::{asks_about_version, open_matter};
-use crate::ledger::collection::workers::running_workers;
-use crate::ledger::record::state::Invoice;
-use crate::ledger::worker::new_method::awaits_new_method;
-use crate::reply::{InvoiceView, ScanPage};
-use crate::sums_question::OpenMatters;
-use crate::unnamed;
+use crate::ledger::apply::has_news;
+use crate::ledger::collection::{
+    asks_about_version, awaits_customer_since, case_of, open_matter, running_workers,
+};
+use crate::ledger::record::Invoice;
+use crate::ledger::worker::awaits_new_method;
 
 impl Ledger {
     /// Returns one item for each record in memory, in no order: the invoice, or None if it is

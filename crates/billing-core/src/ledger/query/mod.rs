@@ -20,3 +20,5 @@ pub(super) mod period;
 pub(super) mod reads;
 mod report;
 mod workload;
+
+pub(super) use reads::{bill_to_charge, findings_of};

@@ -2,26 +2,20 @@
 //! operator can undo. These also depend on the invoices that share a payment with it.
 
 use billing_account::{Account, Line, Question, standing_facts};
+use billing_types::addition::Addition;
+use billing_types::journal::{Fact, FactKind, Origin};
+use billing_types::release::JOURNAL;
+use billing_types::{
+    ActionKind, Balance, EntryKind, EntryView, InvoiceId, InvoiceNextStep, JournalView,
+    NextStepKind, Reference, StopReason, UndoWarning, UndoableAction, VoidReason, rule,
+};
 
 use super::older::{next_step_v4, stop_reason_v4};
-use crate::addition::Addition;
-use crate::debt::{InvoiceNextStep, NextStepKind, StopReason};
-use crate::entry::{Balance, EntryKind, EntryView, VoidReason};
-use crate::ids::{InvoiceId, Reference};
-use crate::journal::{Fact, FactKind, Origin};
-use crate::journal_view::{ActionKind, JournalView, UndoWarning, UndoableAction};
 use crate::ledger::Ledger;
-use crate::ledger::money::additions::takes_totals;
-use crate::ledger::money::returns::dispute_stage;
-use crate::ledger::own_charge::payment::questions::is_own_excess_unsure;
-use crate::ledger::own_charge::payment::reversals::is_only_implied;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::row::highest_accepted;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::ledger::worker::rows::missing_total::hides_excess;
-use crate::ledger::worker::rows::readings::books_view;
-use crate::release::JOURNAL;
-use crate::rule;
+use crate::ledger::money::{dispute_stage, takes_totals};
+use crate::ledger::own_charge::{is_only_implied, is_own_excess_unsure};
+use crate::ledger::record::{Context, Invoice, Phase, highest_accepted};
+use crate::ledger::worker::{books_view, hides_excess};
 
 /// The parts of an invoice's view that follow from its money.
 pub(crate) struct MoneyView {

@@ -1,9 +1,10 @@
 //! Lists the invoices in memory, the newest first. Changes nothing.
 
+use billing_types::{CustomerId, InvoiceId};
+
 use super::reads::InvoiceFilter;
-use crate::ids::{CustomerId, InvoiceId};
 use crate::ledger::Ledger;
-use crate::ledger::tables::listing::ListPlace;
+use crate::ledger::tables::ListPlace;
 
 impl Ledger {
     /// Returns the invoices in memory from the first one behind `after`, each with its customer. It

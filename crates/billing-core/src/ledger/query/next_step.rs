@@ -2,18 +2,18 @@
 //! can change its sum.
 
 use billing_account::{Account, Question};
+use billing_types::{InvoiceNextStep, NextStepKind};
 
 use super::older::next_step_v4;
-use crate::debt::{InvoiceNextStep, NextStepKind};
 use crate::ledger::Ledger;
-use crate::ledger::collection::matters::asks_for_total;
-use crate::ledger::money::additions::takes_totals;
-use crate::ledger::money::next_step::{
+use crate::ledger::collection::asks_for_total;
+use crate::ledger::money::{
     step, step_about_entry, step_about_lost_change, step_about_overpayment, step_outside_review,
+    takes_totals,
 };
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::ledger::sharing::candidates::offers_of;
-use crate::ledger::worker::rows::missing_total::{hides_excess, needs_total};
+use crate::ledger::record::{Invoice, Phase};
+use crate::ledger::sharing::offers_of;
+use crate::ledger::worker::{hides_excess, needs_total};
 
 /// Returns the next step of [`money_view`].
 pub(super) fn next_step_for_readers(ledger: &Ledger, invoice: &Invoice) -> Option<InvoiceNextStep> {

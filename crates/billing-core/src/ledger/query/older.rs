@@ -1,12 +1,12 @@
 //! Builds what readers see of a record whose money is in the fields of releases 1 to 4, by the rules of
 //! release 4. Such a record keeps its sums until its money changes.
 
-use crate::debt::{InvoiceNextStep, NextStepKind, StopReason};
-use crate::ids::{InvoiceId, Reference};
+use billing_types::legacy_entry::{Decision, Question};
+use billing_types::{InvoiceId, InvoiceNextStep, NextStepKind, Reference, StopReason};
+
 use crate::ledger::Ledger;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::ledger::replay::release_4::shares::invoices_awaiting_split_v4;
-use crate::legacy_entry::{Decision, Question};
+use crate::ledger::record::{Invoice, Phase};
+use crate::ledger::replay::invoices_awaiting_split_v4;
 
 /// Returns what a person must do next about the invoice, or None if it needs no decision.
 /// Outside REVIEW, that is only to state a missing debt, or to record the entries that explain

@@ -3,25 +3,21 @@
 use std::borrow::Cow;
 
 use billing_leases::Attempt;
+use billing_types::event_view::EventInvoiceView;
+use billing_types::journal::FactKind;
+use billing_types::{
+    BeginOwnCharge, EntryKind, IdempotencyKey, InvoiceId, OwnInvoiceView, Reference, Rejection,
+    UnpaidCause, WallTime,
+};
 
-use crate::collection::UnpaidCause;
-use crate::command::BeginOwnCharge;
-use crate::entry::EntryKind;
-use crate::event_view::EventInvoiceView;
-use crate::ids::{IdempotencyKey, InvoiceId, Reference, WallTime};
-use crate::journal::FactKind;
 use crate::ledger::Ledger;
-use crate::ledger::own_charge::invoice::changes::own_invoice_of;
-use crate::ledger::own_charge::invoice::events::event_view_of;
-use crate::ledger::own_charge::payment::tracked::holds_entry;
-use crate::ledger::own_charge::state::{check_is_own, own_refusal};
-use crate::ledger::record::state::Invoice;
-use crate::ledger::tables::listing::SearchKey;
-use crate::ledger::tables::packed::unpack;
-use crate::own_invoice::OwnInvoiceView;
+use crate::ledger::own_charge::{
+    check_is_own, event_view_of, holds_entry, own_invoice_of, own_refusal,
+};
+use crate::ledger::record::Invoice;
+use crate::ledger::tables::{SearchKey, unpack};
 use crate::payment_check::{HeldPayment, UncheckedPayments};
 use crate::providers::Candidate;
-use crate::rejection::Rejection;
 
 impl Ledger {
     /// Returns when an application has last called Begin, for any invoice.

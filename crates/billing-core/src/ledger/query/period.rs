@@ -2,16 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use billing_types::limits::PAGE_MAX;
+use billing_types::{Day, InvoiceId, InvoiceMovements, MovementFilter, Period, ScanPage, WallTime};
+
 use super::reads::scan;
-use crate::day::Day;
-use crate::ids::{InvoiceId, WallTime};
 use crate::ledger::Ledger;
-use crate::ledger::record::state::Invoice;
-use crate::ledger::tables::listing::SearchKey;
-use crate::ledger::tables::packed::unpack;
-use crate::limits::PAGE_MAX;
-use crate::query::{InvoiceMovements, MovementFilter, Period};
-use crate::reply::ScanPage;
+use crate::ledger::record::Invoice;
+use crate::ledger::tables::{SearchKey, unpack};
 
 /// The most months that a search merges from the index: two years, and a month at each end for the
 /// time zone. A search for a longer period reads every invoice.

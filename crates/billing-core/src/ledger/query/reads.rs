@@ -2,39 +2,28 @@
 
 use std::borrow::Cow;
 
+use billing_types::addition::Addition;
+use billing_types::command::finding::{ComparedSide, Finding};
+use billing_types::limits::{ALL_PROVIDERS, PAGE_MAX};
+use billing_types::{
+    Actor, AuditEvent, AuditRecord, Bill, ChainHash, ClusterTime, CollectionView, Currency,
+    CustomerId, Detail, Evidence, FencingToken, HolderId, IdempotencyKey, InvoiceId, InvoiceStatus,
+    InvoiceView, LeaseEvents, LeaseView, LedgerId, ObjectToClose, ProviderAccount, ProviderId,
+    Reference, RegisteredSource, Rejection, ScanPage, SessionId, SessionView, SourceId, WallTime,
+};
+
 use super::money::money_view;
-use crate::addition::Addition;
-use crate::audit::{AuditEvent, AuditRecord, ChainHash};
-use crate::collection::CollectionView;
-use crate::command::ProviderAccount;
-use crate::command::finding::{ComparedSide, Finding};
-use crate::currency::Currency;
-use crate::debt::RegisteredSource;
-use crate::ids::{
-    Actor, ClusterTime, CustomerId, Detail, Evidence, FencingToken, HolderId, IdempotencyKey,
-    InvoiceId, LedgerId, ProviderId, Reference, SessionId, SourceId, WallTime,
-};
 use crate::ledger::Ledger;
-use crate::ledger::attempt::attempts::open_attempt_view;
-use crate::ledger::collection::case::case_of;
-use crate::ledger::collection::workers::running_workers;
-use crate::ledger::lease::holders::lease_view;
-use crate::ledger::own_charge::invoice::view::own_charge_view;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::ledger::tables::index::is_listed;
-use crate::ledger::tables::listing::{Group, Listing, SearchKey};
-use crate::ledger::worker::new_method::awaits_new_method;
-use crate::ledger::worker::orders::requests::order_view;
-use crate::ledger::worker::repeats::step_about_repeats;
-use crate::ledger::worker::rows::readings::shows_closed_row;
-use crate::ledger::worker::rows::remainders::has_payments_query;
-use crate::limits::{ALL_PROVIDERS, PAGE_MAX};
-use crate::recent::merge_sorted;
-use crate::rejection::Rejection;
-use crate::reply::{
-    Bill, InvoiceStatus, InvoiceView, LeaseEvents, LeaseView, ObjectToClose, ScanPage, SessionView,
+use crate::ledger::attempt::open_attempt_view;
+use crate::ledger::collection::{case_of, running_workers};
+use crate::ledger::lease::lease_view;
+use crate::ledger::own_charge::own_charge_view;
+use crate::ledger::record::{Context, Invoice, Phase};
+use crate::ledger::tables::{Group, Listing, SearchKey, is_listed};
+use crate::ledger::worker::{
+    awaits_new_method, has_payments_query, order_view, shows_closed_row, step_about_repeats,
 };
+use crate::recent::merge_sorted;
 
 /// Selects the invoices of a list. An invoice must match every field that is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

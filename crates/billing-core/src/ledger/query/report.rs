@@ -3,11 +3,10 @@
 
 use std::cmp::Reverse;
 
-use crate::currency::Currency;
-use crate::ids::CustomerId;
+use billing_types::{Currency, CustomerId, InvoiceView};
+
 use crate::ledger::Ledger;
-use crate::ledger::tables::listing::{Listing, Sums};
-use crate::reply::InvoiceView;
+use crate::ledger::tables::{Listing, Sums};
 
 impl Ledger {
     /// Returns the sums of all invoices, archived or not. Returns None if the ledger was read from

@@ -1,10 +1,9 @@
 //! Counts the invoices by whether a worker can act on them now. Changes nothing.
 
-use crate::ids::WallTime;
+use billing_types::{InvoiceStatus, WallTime, Workload};
+
 use crate::ledger::Ledger;
-use crate::ledger::record::state::Invoice;
-use crate::query::Workload;
-use crate::reply::InvoiceStatus;
+use crate::ledger::record::Invoice;
 
 impl Ledger {
     /// Counts the invoices at the time `wall`. The caller passes it because the ledger's own time

@@ -6,15 +6,10 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use billing_account::{Account, OtherMoneyChange, movements, other_money_changes};
+use billing_types::journal::{Fact, FactKind};
+use billing_types::{AmountMinor, Balance, Currency, EntryView, Movement, ReviewReason};
 
-use super::state::implied_fact;
-use super::state::{Invoice, Phase};
-use crate::currency::Currency;
-use crate::entry::{Balance, EntryView};
-use crate::ids::AmountMinor;
-use crate::journal::{Fact, FactKind};
-use crate::journal_view::Movement;
-use crate::reply::ReviewReason;
+use super::state::{Invoice, Phase, implied_fact};
 
 impl Invoice {
     /// Whether the invoice's balance decides its status. Until then its attempts do.
@@ -110,7 +105,7 @@ impl Invoice {
     }
 
     /// Returns the first fact of a journal: the debt as it stands, if one is stated.
-    pub(super) fn debt_fact(&self) -> Option<Fact> {
+    fn debt_fact(&self) -> Option<Fact> {
         let amount = self.submission.as_ref()?.amount;
         Some(implied_fact(FactKind::Debt { amount }))
     }

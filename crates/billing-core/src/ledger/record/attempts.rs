@@ -1,14 +1,12 @@
 //! What an invoice's attempts, its provider object and its payments say about each other.
 
 use billing_leases::Attempt;
+use billing_types::limits::LOST_ATTEMPTS_MAX;
+use billing_types::{
+    AmountMinor, AttemptNumber, AttemptState, FencingToken, Reference, Rejection, StopReason, rule,
+};
 
 use super::state::{Invoice, ProviderObject};
-use crate::debt::StopReason;
-use crate::ids::{AmountMinor, AttemptNumber, FencingToken, Reference};
-use crate::limits::LOST_ATTEMPTS_MAX;
-use crate::rejection::Rejection;
-use crate::reply::AttemptState;
-use crate::rule;
 
 impl Invoice {
     /// Returns the number of the invoice's next attempt. Refuses if the numbers are used up.

@@ -4,10 +4,11 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use crate::audit::{AuditRecord, ChainHash, RecordFields, hash_of};
-use crate::decode_error::DecodeError;
-use crate::ids::InvoiceId;
-use crate::limits::AUDIT_CHUNK_RECORDS;
+use billing_types::audit::{RecordFields, hash_of};
+use billing_types::decode_error::DecodeError;
+use billing_types::limits::AUDIT_CHUNK_RECORDS;
+use billing_types::{AuditRecord, ChainHash, InvoiceId};
+
 use crate::reply::ArchivedAudit;
 use crate::table::hash_bytes;
 

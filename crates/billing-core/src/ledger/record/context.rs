@@ -4,26 +4,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use billing_leases::{Now, SessionTable, Settings};
-use serde::{Deserialize, Serialize};
-
-use super::audit_log::AuditLog;
-use crate::addition::Addition;
-use crate::audit::{AuditEvent, RecordFields};
-use crate::day::Day;
-use crate::extension::LedgerExtension;
-use crate::ids::{
-    Actor, AttemptNumber, ClusterTime, Detail, Evidence, FencingToken, IdempotencyKey, InvoiceId,
-    LedgerId, ProviderId, Reference, TtlMs, WallTime,
-};
-use crate::journal::Origin;
-use crate::limits::{
+use billing_types::addition::Addition;
+use billing_types::audit::RecordFields;
+use billing_types::extension::LedgerExtension;
+use billing_types::journal::Origin;
+use billing_types::limits::{
     ANSWERS_KEPT_MAX, AUDIT_CHUNK_RECORDS, AUDIT_RECORDS_MAX, DOUBT_BACKOFF_MS_MAX,
     DOUBT_BACKOFF_MS_MIN, LEASES_PER_SESSION_MAX, RETRIES_MAX, RETRY_BACKOFF_MS_MAX,
     RETRY_BACKOFF_MS_MIN, SESSIONS_ENDED_MAX, SESSIONS_OPEN_MAX, WAITERS_PER_INVOICE_MAX,
     WAITERS_PER_SESSION_MAX,
 };
-use crate::reply::{Alarm, ArchivedAudit};
-use crate::rule;
+use billing_types::{
+    Actor, Alarm, AttemptNumber, AuditEvent, ClusterTime, Day, Detail, Evidence, FencingToken,
+    IdempotencyKey, InvoiceId, LedgerId, ProviderId, Reference, TtlMs, WallTime, rule,
+};
+use serde::{Deserialize, Serialize};
+
+use super::audit_log::AuditLog;
+use crate::reply::ArchivedAudit;
 
 /// The replicated state without the invoices, and what the current command has to say about itself.
 /// Rules call it `cx`.

@@ -1,11 +1,11 @@
 //! What an invoice stores about its debt: its owner, its versions, and from when it is due.
 
+use billing_types::{
+    Awaited, InvoiceId, OwnDebt, Owner, Priority, Stated, SubmitInvoice, WallTime,
+};
+
 use super::invoice_handle::InvoiceHandle;
 use super::state::{Invoice, Phase};
-use crate::command::SubmitInvoice;
-use crate::debt::{Awaited, Owner, Stated};
-use crate::ids::{InvoiceId, Priority, WallTime};
-use crate::own_charge::OwnDebt;
 
 impl Invoice {
     /// Whether it has a debt that is neither PAID nor CANCELLED.

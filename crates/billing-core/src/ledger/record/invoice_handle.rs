@@ -7,14 +7,12 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use billing_leases::{HostFields, Slot};
+use billing_types::addition::Addition;
+use billing_types::{InvoiceId, Rejection, Reply};
 
 use super::context::Context;
 use super::state::{Invoice, Phase};
-use crate::addition::Addition;
-use crate::ids::InvoiceId;
-use crate::ledger::tables::listing::{CustomerKeys, Listing};
-use crate::rejection::Rejection;
-use crate::reply::Reply;
+use crate::ledger::tables::{CustomerKeys, Listing};
 
 /// A rule's access to one invoice. The record is out of the ledger's table while the rule runs, so
 /// the rule must not look it up by its id. It is public only because `Host` names it.

@@ -1,7 +1,8 @@
 //! Says which workers can charge an invoice.
 
+use billing_types::{AccountId, ProviderId, SourceId};
+
 use super::state::{Invoice, Lane};
-use crate::ids::{AccountId, ProviderId, SourceId};
 use crate::table::hash_bytes;
 
 impl Lane {

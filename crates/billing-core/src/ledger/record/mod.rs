@@ -10,14 +10,27 @@
 mod account;
 mod account_cache;
 mod attempts;
-pub(super) mod audit_log;
+mod audit_log;
 pub(super) mod context;
-pub(super) mod debt;
-pub(super) mod invoice_handle;
+mod debt;
+mod invoice_handle;
 mod lane;
-pub(super) mod older;
+mod older;
 mod order;
-pub(super) mod payments;
-pub(super) mod row;
-pub(super) mod shares;
-pub(super) mod state;
+mod payments;
+mod row;
+mod shares;
+mod state;
+
+pub(super) use audit_log::AuditLog;
+pub(super) use context::{ActContext, Config, Context, Scalars, ToldChange};
+pub(super) use debt::submission_of;
+pub(super) use invoice_handle::{InvoiceHandle, UNCHANGED, not_found};
+pub(super) use older::balance::BalanceSums;
+pub(super) use payments::{repeated_id, usable_id};
+pub(super) use row::highest_accepted;
+pub(super) use shares::RecordedPayment;
+pub(super) use state::{
+    Charge, DueKey, IndexEntries, Invoice, Lane, LastSettlement, Notes, Phase, ProviderObject,
+    Submission, backoff_ms,
+};

@@ -1,12 +1,10 @@
 //! Keeps an invoice's charge request and its retry schedule in step with its phase.
 
 use billing_leases::Attempt;
+use billing_types::order::{MethodDecline, OrderStage};
+use billing_types::{ClusterTime, UnpaidCause, rule};
 
 use super::state::{Invoice, Phase};
-use crate::collection::UnpaidCause;
-use crate::ids::ClusterTime;
-use crate::order::{MethodDecline, OrderStage};
-use crate::rule;
 
 impl Invoice {
     /// Whether the invoice has an unresolved attempt in which the customer confirms the payment.

@@ -2,13 +2,12 @@
 
 use billing_account::standing_facts;
 use billing_leases::{Attempt, Proof};
+use billing_types::journal::FactKind;
+use billing_types::own_payment::{Pending, TrackedPayment};
+use billing_types::rejection::invalid;
+use billing_types::{AttemptNumber, Reference, Rejection, rule};
 
 use super::state::Invoice;
-use crate::ids::{AttemptNumber, Reference};
-use crate::journal::FactKind;
-use crate::own_payment::{Pending, TrackedPayment};
-use crate::rejection::{Rejection, invalid};
-use crate::rule;
 
 impl Invoice {
     /// Whether a bank has returned money since the last retry. No attempt has begun since then.

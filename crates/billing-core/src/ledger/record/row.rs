@@ -2,14 +2,11 @@
 //! differ. Changes nothing.
 
 use billing_account::{Account, standing_facts};
+use billing_types::books::Books;
+use billing_types::journal::{Fact, FactKind, Origin};
+use billing_types::{AcceptedAmount, AmountMinor, Reference, Rise, RowReading, RowTotal, rule};
 
 use super::state::Invoice;
-use crate::books::{Books, RowReading, RowTotal};
-use crate::ids::{AmountMinor, Reference};
-use crate::journal::{Fact, FactKind, Origin};
-use crate::journal_view::AcceptedAmount;
-use crate::row_question::Rise;
-use crate::rule;
 
 /// An amount that the row has asked for.
 struct Asked<'a> {

@@ -6,21 +6,18 @@
 use std::sync::Arc;
 
 use billing_leases::{Attempt, Slot};
+use billing_types::extension::{AttemptExtension, InvoiceExtension};
+use billing_types::journal::{Fact, FactKind, Origin};
+use billing_types::{
+    AccountId, AmountMinor, AttemptNumber, Charged, ClusterTime, Currency, CustomerId, Detail,
+    FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, ObjectId, Priority, ProviderId,
+    Reference, Rejection, ReviewReason, Terms, WallTime,
+};
 use serde::{Deserialize, Serialize};
 
 use super::account_cache::AccountCache;
-use crate::command::{Charged, Terms};
-use crate::currency::Currency;
 use crate::digest::{Tag, digest};
-use crate::extension::{AttemptExtension, InvoiceExtension};
-use crate::ids::{
-    AccountId, AmountMinor, AttemptNumber, ClusterTime, CustomerId, Detail, FencingToken,
-    IdempotencyKey, InvoiceId, ObjectId, Priority, ProviderId, Reference, WallTime,
-};
-use crate::journal::{Fact, FactKind, Origin};
-use crate::ledger::tables::listing::Listing;
-use crate::rejection::Rejection;
-use crate::reply::{InvoiceStatus, ReviewReason};
+use crate::ledger::tables::Listing;
 
 /// An invoice, or an id that is only leased. In the second case the record is removed when the
 /// lease ends, unless a charge was reported for the id.

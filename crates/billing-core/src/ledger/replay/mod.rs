@@ -7,19 +7,21 @@
 
 mod release_2;
 mod release_3;
-pub(super) mod release_4;
-pub(super) mod upgrade;
+mod release_4;
+mod upgrade;
 
-use crate::command::Command;
+use billing_types::release::{BALANCES, DEBTS, JOURNAL};
+use billing_types::{Command, Rejection, Reply};
+
 use crate::ledger::Ledger;
-use crate::rejection::Rejection;
-use crate::release::{BALANCES, DEBTS, JOURNAL};
-use crate::reply::Reply;
 use release_2::{derive_mode, run_release_2};
 use release_3::run_release_3;
 use release_4::run_release_4;
 use release_4::shares::follow_shared_payments_v4;
 use upgrade::convert_unsettled;
+
+pub(super) use release_4::shares::invoices_awaiting_split_v4;
+pub(super) use upgrade::convert_own_invoices;
 
 /// Runs a command under the rules of the earlier release that is in use. If the command is the
 /// upgrade to release 5 or later, also gives the unsettled invoices their journals.

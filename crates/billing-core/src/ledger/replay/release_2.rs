@@ -1,25 +1,21 @@
 //! Payments in releases 1 and 2: an invoice has no balance, and exactly one whole payment pays it.
 
+use billing_types::extension::LedgerExtension;
+use billing_types::limits::CHARGES_PER_INVOICE_MAX;
+use billing_types::release::BALANCES;
+use billing_types::{
+    AttemptNumber, AttemptOutcome, AuditEvent, Bound, Charged, Command, FencingToken,
+    MarkInvoicePaid, Rejection, Reply, Resolution, ResolveCharge, ReviewReason, StrikePayment,
+};
+
 use super::release_3::run_release_3;
 use super::release_4::entries::unstrike_v4;
-use crate::audit::AuditEvent;
-use crate::command::{
-    AttemptOutcome, Charged, Command, MarkInvoicePaid, Resolution, ResolveCharge, StrikePayment,
-};
-use crate::extension::LedgerExtension;
-use crate::ids::{AttemptNumber, FencingToken};
 use crate::ledger::Ledger;
-use crate::ledger::attempt::attempts::{check_key, note_mode};
-use crate::ledger::attempt::invoices::{check_not_charged, close_invoice, put_in_review};
-use crate::ledger::attempt::payments::strike_charge;
-use crate::ledger::money::journal::raise_alarm;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Charge, Phase};
-use crate::limits::CHARGES_PER_INVOICE_MAX;
-use crate::rejection::{Bound, Rejection};
-use crate::release::BALANCES;
-use crate::reply::{Reply, ReviewReason};
+use crate::ledger::attempt::{
+    check_key, check_not_charged, close_invoice, note_mode, put_in_review, strike_charge,
+};
+use crate::ledger::money::raise_alarm;
+use crate::ledger::record::{Charge, Context, InvoiceHandle, Phase};
 
 /// Runs a command under the rules of releases 1 and 2. They differ from release 3 only in how
 /// payments are recorded and struck.

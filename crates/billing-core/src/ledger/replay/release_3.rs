@@ -1,20 +1,16 @@
 //! Submissions up to release 3: a debt has no owner, and is fixed from its first attempt on.
 
+use billing_types::{Command, Owner, Rejection, Reply, ReportRow, SubmitInvoice};
+
 use super::release_4::commands::takes_request_v4;
 use super::release_4::rows::{check_bounds, follow_row_v4, follows_row_v4};
 use super::release_4::run_release_4;
-use crate::command::{Command, ReportRow, SubmitInvoice};
-use crate::debt::Owner;
 use crate::ledger::Ledger;
-use crate::ledger::attempt::invoices::{check_same_bill, store_submission};
-use crate::ledger::lease::holders::held_by_other;
-use crate::ledger::money::debts::check_owner;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::{InvoiceHandle, UNCHANGED};
-use crate::ledger::worker::orders::requests::place_order;
-use crate::ledger::worker::rows::remainders::check_source;
-use crate::rejection::Rejection;
-use crate::reply::Reply;
+use crate::ledger::attempt::{check_same_bill, store_submission};
+use crate::ledger::lease::held_by_other;
+use crate::ledger::money::check_owner;
+use crate::ledger::record::{Context, InvoiceHandle, UNCHANGED};
+use crate::ledger::worker::{check_source, place_order};
 
 /// Runs a command under the rules of release 3. They differ from today's in how invoices are
 /// submitted and corrected.

@@ -1,13 +1,13 @@
 //! Converts the invoices in memory whose sums an upgrade can change. Any other one, also in the archive,
 //! converts when its money next changes.
 
-use crate::ids::InvoiceId;
+use billing_types::InvoiceId;
+
 use crate::ledger::Ledger;
-use crate::ledger::money::change::{change_money, follow_one_sum};
-use crate::ledger::money::journal::open_journal;
-use crate::ledger::money::one_sum::is_read_alike;
-use crate::ledger::money::status::{MoneyChangeCause, review_reason};
-use crate::ledger::record::state::Phase;
+use crate::ledger::money::{
+    MoneyChangeCause, change_money, follow_one_sum, is_read_alike, open_journal, review_reason,
+};
+use crate::ledger::record::Phase;
 
 /// Converts the unsettled invoices that have money or a cancellation, in the order of their ids.
 /// An invoice with a new question goes to REVIEW, and its open attempt is withdrawn.

@@ -8,28 +8,23 @@
 //!
 //! In this file, `holder` is the invoice on which a payment is recorded, and not a lease holder.
 
-use crate::addition::Addition;
-use crate::command::{RecordCustomerPayment, RecordMoney};
-use crate::debt::SharedPayment;
-use crate::entry::EntryKind;
-use crate::ids::{InvoiceId, Reference};
-use crate::journal::FactKind;
+use billing_types::addition::Addition;
+use billing_types::debt::SharedPayment;
+use billing_types::journal::FactKind;
+use billing_types::limits::{ENTRIES_MAX, LISTED_ASKED_MAX, LISTED_INVOICES_MAX};
+use billing_types::rejection::invalid;
+use billing_types::{
+    EntryKind, InvoiceId, RecordCustomerPayment, RecordMoney, Reference, Rejection, Reply, rule,
+};
+
 use crate::ledger::Ledger;
-use crate::ledger::money::awaited::record_early;
-use crate::ledger::money::change::change_money;
-use crate::ledger::money::entries::{check_entry, record_entry};
-use crate::ledger::money::payers::is_new_of_other_customer;
-use crate::ledger::money::status::MoneyChangeCause;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::shares::RecordedPayment;
-use crate::ledger::record::state::Invoice;
-use crate::ledger::tables::listing::SearchKey;
-use crate::ledger::worker::payers::{note_customer, record_void_payment};
-use crate::limits::{ENTRIES_MAX, LISTED_ASKED_MAX, LISTED_INVOICES_MAX};
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
-use crate::rule;
+use crate::ledger::money::{
+    MoneyChangeCause, change_money, check_entry, is_new_of_other_customer, record_early,
+    record_entry,
+};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, RecordedPayment};
+use crate::ledger::tables::SearchKey;
+use crate::ledger::worker::{note_customer, record_void_payment};
 
 impl Ledger {
     /// Records an entry that may arrive before its debt, or name several invoices. If a payment

@@ -5,7 +5,9 @@
 //! - `undo.rs` carries an undo, a correction or a strike to the invoices that share a payment.
 //! - `void_rows.rs` moves the money of a void row to its copy.
 
-pub(super) mod candidates;
+mod candidates;
 mod splits;
 mod undo;
 mod void_rows;
+
+pub(super) use candidates::offers_of;

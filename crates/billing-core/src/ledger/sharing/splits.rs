@@ -5,29 +5,21 @@
 //! payment: it shrinks with a correction, and takes its part of a dispute.
 
 use billing_account::{Account, Line};
+use billing_types::journal::{FactKind, Origin, Posting};
+use billing_types::limits::FACTS_MAX;
+use billing_types::rejection::invalid;
+use billing_types::{
+    AmountMinor, AuditEvent, Awaited, EntryKind, FencingToken, InvoiceId, InvoiceStatus,
+    RecordEntry, Reference, Rejection, Reply, SplitPayment, VoidReason,
+};
 
 use super::candidates::{awaits_split, end_split_review, offer_mut, recipients_of};
-use crate::audit::AuditEvent;
-use crate::command::{RecordEntry, SplitPayment};
-use crate::debt::Awaited;
-use crate::entry::{EntryKind, VoidReason};
-use crate::ids::{AmountMinor, FencingToken, InvoiceId, Reference};
-use crate::journal::{FactKind, Origin, Posting};
 use crate::ledger::Ledger;
-use crate::ledger::money::change::change_money;
-use crate::ledger::money::entries::record_money_in;
-use crate::ledger::money::journal::{
-    append_fact, append_from, audit_entry, check_entry_limit, check_room, posting_of,
+use crate::ledger::money::{
+    MoneyChangeCause, append_fact, append_from, audit_correction, audit_entry, change_money,
+    check_entry_limit, check_room, posting_of, record_money_in,
 };
-use crate::ledger::money::status::MoneyChangeCause;
-use crate::ledger::money::undo::audit_correction;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::shares::RecordedPayment;
-use crate::ledger::record::state::Invoice;
-use crate::limits::FACTS_MAX;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::{InvoiceStatus, Reply};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, RecordedPayment};
 
 impl Ledger {
     /// Says how much of a payment is for another invoice, and ends that invoice's wait for the

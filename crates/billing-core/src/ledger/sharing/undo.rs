@@ -1,17 +1,11 @@
 //! Carries an undo, a correction or a strike to the invoices that share a payment with its own.
 
+use billing_types::{InvoiceId, Rejection, Reply, StrikePayment};
+
 use super::splits::check_keeps_outflows;
-use crate::command::StrikePayment;
-use crate::ids::InvoiceId;
 use crate::ledger::Ledger;
-use crate::ledger::money::journal::check_room;
-use crate::ledger::money::status::MoneyChangeCause;
-use crate::ledger::money::undo::strike_entry;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
-use crate::rejection::Rejection;
-use crate::reply::Reply;
+use crate::ledger::money::{MoneyChangeCause, check_room, strike_entry};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 impl Ledger {
     /// Runs an undo or a correction, and carries it to the invoices that share a payment with this

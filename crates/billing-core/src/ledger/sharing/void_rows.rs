@@ -6,27 +6,23 @@
 //! these waits. Until then the void row keeps its status, and has no sum to refund.
 
 use billing_account::Account;
+use billing_types::journal::{FactKind, Origin};
+use billing_types::limits::ENTRIES_MAX;
+use billing_types::rejection::invalid;
+use billing_types::row_question::AwaitedVoidRow;
+use billing_types::{
+    AuditEvent, Bound, CustomerId, Detail, FencingToken, InvoiceId, Reference, Rejection, Reply,
+    ReportVoidRow, VoidRowAnswer, rule,
+};
 
 use super::candidates::{offer_mut, stop_awaiting};
-use crate::audit::AuditEvent;
-use crate::command::ReportVoidRow;
-use crate::ids::{CustomerId, Detail, FencingToken, InvoiceId, Reference};
-use crate::journal::{FactKind, Origin};
 use crate::ledger::Ledger;
-use crate::ledger::attempt::invoices::check_not_charged;
-use crate::ledger::money::additions::takes_totals;
-use crate::ledger::money::change::change_money;
-use crate::ledger::money::journal::{append_fact, append_from, check_room};
-use crate::ledger::money::status::MoneyChangeCause;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::{InvoiceHandle, UNCHANGED};
-use crate::ledger::record::state::Invoice;
-use crate::ledger::worker::rows::remainders::check_source;
-use crate::limits::ENTRIES_MAX;
-use crate::rejection::{Bound, Rejection, invalid};
-use crate::reply::Reply;
-use crate::row_question::{AwaitedVoidRow, VoidRowAnswer};
-use crate::rule;
+use crate::ledger::attempt::check_not_charged;
+use crate::ledger::money::{
+    MoneyChangeCause, append_fact, append_from, change_money, check_room, takes_totals,
+};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, UNCHANGED};
+use crate::ledger::worker::check_source;
 
 /// A payment, and how much of it another invoice gets in all.
 type MovedPart = (Reference, u64);

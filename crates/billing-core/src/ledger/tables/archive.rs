@@ -8,21 +8,20 @@
 
 use std::sync::{Arc, OnceLock};
 
+use billing_types::addition::Addition;
+use billing_types::{
+    ArchivedRecord, ClusterTime, Command, InvoiceId, InvoiceStatus, Rejection, Reply, WithRecords,
+    rule,
+};
 use serde::{Deserialize, Serialize};
 
 use super::invoice_table::EvictedInvoice;
 use super::listing::{Listing, Sums};
 use super::packed::unpack;
-use crate::addition::Addition;
-use crate::command::{ArchivedRecord, Command, WithRecords};
-use crate::ids::{ClusterTime, InvoiceId};
 use crate::key_set::KeySet;
 use crate::ledger::Ledger;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::state::IndexEntries;
-use crate::rejection::Rejection;
-use crate::reply::{ArchivedInvoice, InvoiceStatus, Reply};
-use crate::rule;
+use crate::ledger::record::{Context, IndexEntries};
+use crate::reply::ArchivedInvoice;
 
 /// How many invoices one log entry archives. More would delay it, so the next log entry continues.
 pub const ARCHIVED_PER_ENTRY_MAX: usize = 256;

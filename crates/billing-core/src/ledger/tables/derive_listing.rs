@@ -1,18 +1,14 @@
 //! Derives an invoice's listing from its stored fields. A node derives the same from an archived
 //! record.
 
+use billing_types::journal::FactKind;
+use billing_types::{Currency, Day, EntryView, InvoiceStatus, Movement, Reference};
+
 use super::listing::{CustomerKeys, DayAmount, Group, Listing};
 use super::own_names::OwnNames;
-use crate::currency::Currency;
-use crate::day::Day;
-use crate::entry::EntryView;
-use crate::ids::Reference;
-use crate::journal::FactKind;
-use crate::journal_view::Movement;
-use crate::ledger::own_charge::payment::questions::is_own_excess_unsure;
-use crate::ledger::record::state::Invoice;
-use crate::ledger::worker::rows::missing_total::guesses_excess;
-use crate::reply::InvoiceStatus;
+use crate::ledger::own_charge::is_own_excess_unsure;
+use crate::ledger::record::Invoice;
+use crate::ledger::worker::guesses_excess;
 
 impl Listing {
     /// Derives the listing of an invoice.

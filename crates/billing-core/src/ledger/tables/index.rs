@@ -7,16 +7,15 @@
 use std::collections::BTreeMap;
 
 use billing_leases::Attempt;
+use billing_types::journal::Fact;
+use billing_types::limits::{ARCHIVED_ATTEMPTS_MAX, ARCHIVED_FACTS_MAX};
+use billing_types::{AttemptState, ClusterTime, FencingToken, InvoiceId, InvoiceStatus};
 
 use super::listings::Listings;
 use crate::cow::CowMap;
-use crate::ids::{ClusterTime, FencingToken, InvoiceId};
-use crate::journal::Fact;
-use crate::ledger::collection::matters::open_matter;
-use crate::ledger::record::state::{DueKey, IndexEntries, Invoice, Lane};
-use crate::limits::{ARCHIVED_ATTEMPTS_MAX, ARCHIVED_FACTS_MAX};
+use crate::ledger::collection::open_matter;
+use crate::ledger::record::{DueKey, IndexEntries, Invoice, Lane};
 use crate::recent::RecentSet;
-use crate::reply::{AttemptState, InvoiceStatus};
 
 /// A fact has about 300 bytes at most, so this many take the room of one attempt in an archived
 /// record.

@@ -4,16 +4,15 @@
 use std::collections::BTreeSet;
 
 use billing_leases::{invariants, must};
+use billing_types::limits::{AUDIT_CHUNK_RECORDS, AUDIT_RECORDS_MAX};
+use billing_types::{AmountMinor, AttemptState, Broken, ClusterTime, Priority};
 
 use super::index::{Index, index_entries};
 use super::listing::Listing;
-use crate::ids::{AmountMinor, ClusterTime, Priority};
 use crate::ledger::Ledger;
-use crate::ledger::money::status::needs_review;
-use crate::ledger::record::state::{IndexEntries, Invoice, Phase};
-use crate::limits::{AUDIT_CHUNK_RECORDS, AUDIT_RECORDS_MAX};
-use crate::reply::{ArchivedInvoice, AttemptState};
-use crate::snapshot::Broken;
+use crate::ledger::money::needs_review;
+use crate::ledger::record::{IndexEntries, Invoice, Phase};
+use crate::reply::ArchivedInvoice;
 
 impl Ledger {
     /// Checks the records that the last apply changed. Also checks that the time has not gone back,

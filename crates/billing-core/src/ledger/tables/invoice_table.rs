@@ -6,11 +6,11 @@
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
+use billing_types::{FencingToken, InvoiceId, InvoiceStatus};
+
 use super::listing::Listing;
 use super::packed::{PackedFields, unpack};
-use crate::ids::{FencingToken, InvoiceId};
-use crate::ledger::record::state::{IndexEntries, Invoice};
-use crate::reply::InvoiceStatus;
+use crate::ledger::record::{IndexEntries, Invoice};
 use crate::table::{Keyed, Table};
 
 #[derive(Clone, Default)]

@@ -4,17 +4,13 @@
 
 use std::sync::Arc;
 
+use billing_types::addition::Addition;
+use billing_types::{Actor, Command, InvoiceId, Rejection, Reply};
+
 use super::index::index_entries;
 use super::listing::{CustomerKeys, Listing};
-use crate::addition::Addition;
-use crate::command::Command;
-use crate::ids::{Actor, InvoiceId};
 use crate::ledger::Ledger;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::{InvoiceHandle, not_found};
-use crate::ledger::record::state::{IndexEntries, Invoice};
-use crate::rejection::Rejection;
-use crate::reply::Reply;
+use crate::ledger::record::{Context, IndexEntries, Invoice, InvoiceHandle, not_found};
 
 impl Ledger {
     /// Packs the settled invoices that these commands have only read.

@@ -4,12 +4,10 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use billing_types::{Currency, CustomerId, Day, InvoiceId, LedgerId, Month, Reference};
 use serde::{Deserialize, Serialize};
 
 use super::own_names::OwnNames;
-use crate::currency::Currency;
-use crate::day::{Day, Month};
-use crate::ids::{CustomerId, InvoiceId, LedgerId, Reference};
 
 /// A kind of amount that the ledger sums over its invoices. An amount that is due is in exactly one
 /// of `Open`, `Declined` and `InDoubt`.

@@ -6,11 +6,11 @@
 
 use std::cmp::Reverse;
 
+use billing_types::{Currency, CustomerId, InvoiceId, LedgerId, Reference};
+
 use super::listing::{CustomerKeys, ListPlace, Listing, SearchKey, Sums};
 use super::own_names::OwnNameIndex;
 use crate::cow::CowMap;
-use crate::currency::Currency;
-use crate::ids::{CustomerId, InvoiceId, LedgerId, Reference};
 use crate::ledger::Ledger;
 use crate::table::{Keyed, Table, hash_bytes};
 

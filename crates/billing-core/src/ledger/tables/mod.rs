@@ -10,12 +10,19 @@
 pub(super) mod archive;
 mod derive_listing;
 mod hashes;
-pub(super) mod index;
+mod index;
 mod invariants;
-pub(super) mod invoice_table;
+mod invoice_table;
 mod lending;
 pub(super) mod listing;
 mod listings;
 mod own_names;
-pub(super) mod packed;
+mod packed;
 pub(super) mod snapshot;
+
+pub(super) use archive::{Archive, archive_excess_audit};
+pub(super) use index::{Index, is_listed};
+pub(super) use invoice_table::InvoiceTable;
+pub(super) use listing::{CustomerKeys, Group, ListPlace, Listing, SearchKey, Sums};
+pub(super) use packed::unpack;
+pub(super) use snapshot::FORMAT_OLDEST;

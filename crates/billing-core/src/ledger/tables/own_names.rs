@@ -4,9 +4,10 @@
 
 use std::ops::RangeInclusive;
 
+use billing_types::limits::REFERENCES_TRIED;
+use billing_types::{AttemptNumber, IdempotencyKey, InvoiceId, LedgerId, Reference};
+
 use crate::cow::CowMap;
-use crate::ids::{AttemptNumber, IdempotencyKey, InvoiceId, LedgerId, Reference};
-use crate::limits::REFERENCES_TRIED;
 
 /// The names of one invoice. It has the attempts' numbers, because a reference costs a hash.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

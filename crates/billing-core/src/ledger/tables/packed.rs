@@ -1,10 +1,10 @@
 //! Encodes a PAID or CANCELLED invoice as one record, for the archive and for the memory.
 
+use billing_types::ClusterTime;
 use serde::Serialize;
 
 use super::index::index_entries;
-use crate::ids::ClusterTime;
-use crate::ledger::record::state::{Invoice, Notes};
+use crate::ledger::record::{Invoice, Notes};
 
 /// Most records fit, so encoding one allocates little.
 const USUAL_BYTES_MAX: usize = 1024;

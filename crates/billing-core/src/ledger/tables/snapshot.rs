@@ -14,6 +14,13 @@ use std::io::{Read, Write};
 use std::sync::Arc;
 
 use billing_leases::storage::load::SessionLoader;
+use billing_types::decode_error::DecodeError;
+use billing_types::limits::AUDIT_CHUNK_RECORDS;
+use billing_types::release::Formats;
+use billing_types::snapshot::StoredLedger;
+use billing_types::{
+    BadSnapshot, ChainHash, Evidence, InvoiceId, LedgerId, ProviderId, decode_error, rule,
+};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -22,19 +29,10 @@ use super::index::{LaneQueues, index_entries};
 use super::invoice_table::Record;
 use super::listing::Listing;
 use super::packed::unpack;
-use crate::audit::ChainHash;
 use crate::cow::CowMap;
-use crate::decode_error::DecodeError;
-use crate::ids::{Evidence, InvoiceId, LedgerId, ProviderId};
 use crate::ledger::Ledger;
-use crate::ledger::record::audit_log::AuditLog;
-use crate::ledger::record::context::{Config, Scalars};
-use crate::ledger::record::state::{DueKey, IndexEntries, Invoice, Lane};
-use crate::limits::AUDIT_CHUNK_RECORDS;
-use crate::release::Formats;
+use crate::ledger::record::{AuditLog, Config, DueKey, IndexEntries, Invoice, Lane, Scalars};
 use crate::reply::{ArchivedAudit, ArchivedInvoice};
-use crate::snapshot::{BadSnapshot, StoredLedger};
-use crate::{decode_error, rule};
 
 /// The newest format. A ledger is written in the oldest format that holds its state, so that nodes
 /// of two releases can exchange snapshots until the upgrade is finished. An older binary refuses a

@@ -4,7 +4,7 @@ use billing_leases::{Attempt, Lease};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::FencingToken;
-use crate::ledger::record::state::Invoice;
+use crate::ledger::record::Invoice;
 
 /// The stored fields of a slot.
 #[derive(Serialize, Deserialize)]

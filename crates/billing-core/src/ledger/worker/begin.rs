@@ -2,24 +2,21 @@
 
 use std::sync::Arc;
 
+use billing_types::addition::Addition;
+use billing_types::{
+    AmountMinor, AttachProviderObject, AttemptState, AuditEvent, BeginCharge, FencingToken,
+    ProviderAccount, Rejection, Reply, rule,
+};
+
 use super::terms::{
     check_no_own_charges, check_object_account, check_order_account, check_same_terms, wrong_terms,
 };
-use crate::addition::Addition;
-use crate::audit::AuditEvent;
-use crate::command::{AttachProviderObject, BeginCharge, ProviderAccount};
-use crate::ids::{AmountMinor, FencingToken};
-use crate::ledger::attempt::attempts::{
+use crate::ledger::attempt::{
     MANUAL, allows_mode, check_charges_allowed, check_not_paused, look_up_in_ms, open_attempt,
     take_over,
 };
-use crate::ledger::lease::holders::lease_refusal;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase, ProviderObject};
-use crate::rejection::Rejection;
-use crate::reply::{AttemptState, Reply};
-use crate::rule;
+use crate::ledger::lease::lease_refusal;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, ProviderObject};
 
 /// How long a refused client is told to wait while a worker cancels the invoice's provider object.
 pub(crate) const CLOSING_OBJECT_MS: u64 = 1_000;

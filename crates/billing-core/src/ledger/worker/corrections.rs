@@ -2,20 +2,15 @@
 //! evidence.
 
 use billing_leases::Proof;
+use billing_types::{
+    AttemptState, AuditEvent, FencingToken, ForgetObject, HoldInvoice, PostponeInvoice, Rejection,
+    Reply,
+};
 
-use crate::audit::AuditEvent;
-use crate::command::{ForgetObject, HoldInvoice, PostponeInvoice};
-use crate::ids::FencingToken;
-use crate::ledger::attempt::ends::end_request;
-use crate::ledger::attempt::invoices::{check_not_charged, close_invoice};
-use crate::ledger::lease::holders::{end_lease_by_command, held_by_other};
-use crate::ledger::money::after_attempt::after_attempt;
-use crate::ledger::money::status::decide_by_balance;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Phase;
-use crate::rejection::Rejection;
-use crate::reply::{AttemptState, Reply};
+use crate::ledger::attempt::{check_not_charged, close_invoice, end_request};
+use crate::ledger::lease::{end_lease_by_command, held_by_other};
+use crate::ledger::money::{after_attempt, decide_by_balance};
+use crate::ledger::record::{Context, InvoiceHandle, Phase};
 
 /// Ends the holder's lease without an attempt, stores the reason, and makes the invoice wait
 /// for `retry_in`. Refuses a stale token, and an invoice with an unresolved attempt.

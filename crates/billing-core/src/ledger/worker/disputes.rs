@@ -2,22 +2,18 @@
 //! debit. Each of these is a fact in the journal.
 
 use billing_account::Account;
+use billing_types::journal::FactKind;
+use billing_types::rejection::invalid;
+use billing_types::{
+    AmountMinor, AuditEvent, Detail, DisputeStage, EntryKind, FencingToken, LowerDispute, Money,
+    OpenDispute, PaymentNews, Rejection, Reply, ReportDisputeStage, ReportOnPayment,
+};
 
-use crate::audit::AuditEvent;
-use crate::command::{LowerDispute, PaymentNews, ReportDisputeStage, ReportOnPayment};
-use crate::entry::EntryKind;
-use crate::ids::{AmountMinor, Detail, FencingToken};
-use crate::journal::{DisputeStage, FactKind, OpenDispute};
-use crate::ledger::money::change::change_money;
-use crate::ledger::money::journal::{append_fact, check_entry_limit, check_room};
-use crate::ledger::money::returns::{dispute_stage, payment_of, reverse};
-use crate::ledger::money::status::MoneyChangeCause;
-use crate::ledger::money::undo::audit_correction;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::money::Money;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
+use crate::ledger::money::{
+    MoneyChangeCause, append_fact, audit_correction, change_money, check_entry_limit, check_room,
+    dispute_stage, payment_of, reverse,
+};
+use crate::ledger::record::{Context, InvoiceHandle};
 
 /// Records what the provider shows about a payment. Refuses a payment that is not recorded.
 pub(crate) fn report_on_payment(

@@ -6,19 +6,15 @@
 //! A part payment or a correction ends nothing, because the ledger cannot tell a repeat from a new
 //! one.
 
-use crate::audit::AuditEvent;
-use crate::command::ReportLostChange;
-use crate::debt::{Awaited, InvoiceNextStep, NextStepKind};
-use crate::ids::{AmountMinor, FencingToken};
-use crate::journal::FactKind;
-use crate::ledger::money::change::append_facts;
-use crate::ledger::money::journal::check_room;
-use crate::ledger::money::status::MoneyChangeCause;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Phase;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
+use billing_types::journal::FactKind;
+use billing_types::rejection::invalid;
+use billing_types::{
+    AmountMinor, AuditEvent, Awaited, FencingToken, InvoiceNextStep, NextStepKind, Rejection,
+    Reply, ReportLostChange,
+};
+
+use crate::ledger::money::{MoneyChangeCause, append_facts, check_room};
+use crate::ledger::record::{Context, InvoiceHandle, Phase};
 
 /// Records the sign of a lost change, which replaces an earlier one. An id that the ledger
 /// lacks then waits for its debt. Changes nothing for a PAID or CANCELLED invoice, or for a

@@ -8,14 +8,33 @@
 //! - `new_method.rs` and `repeats.rs` follow a new payment method and a repeated call.
 //! - `orders/` serves the worker's HTTP API, and `rows/` a user's table.
 
-pub(super) mod begin;
-pub(super) mod corrections;
-pub(super) mod disputes;
-pub(super) mod lost_changes;
-pub(super) mod new_method;
-pub(super) mod orders;
-pub(super) mod payers;
-pub(super) mod repeats;
-pub(super) mod rows;
-pub(super) mod settle;
-pub(super) mod terms;
+mod begin;
+mod corrections;
+mod disputes;
+mod lost_changes;
+mod new_method;
+mod orders;
+mod payers;
+mod repeats;
+mod rows;
+mod settle;
+mod terms;
+
+pub(super) use begin::{attach_object, begin_attempt};
+pub(super) use corrections::{forget_object, hold_invoice, postpone_invoice};
+pub(super) use disputes::{lower_dispute, report_dispute_stage, report_on_payment};
+pub(super) use lost_changes::{confirm_due, report_lost_change};
+pub(super) use new_method::{awaits_new_method, retry_with_new_method};
+pub(super) use orders::customer_attempts::open_customer_attempt;
+pub(super) use orders::requests::{
+    needs_attempt, order_view, place_order, report_missing_method, request_charge,
+    request_lower_amount, retry_with_default_method,
+};
+pub(super) use payers::{note_customer, record_void_payment};
+pub(super) use repeats::{accept_repeats, report_repeat, step_about_repeats};
+pub(super) use rows::missing_total::{guesses_excess, hides_excess, needs_total};
+pub(super) use rows::readings::{books_view, report_reading, shows_closed_row, state_total};
+pub(super) use rows::remainders::{check_source, has_payments_query, register_source, report_row};
+pub(super) use rows::rises::{accept_rise, report_rise};
+pub(super) use settle::settle_charge;
+pub(super) use terms::check_may_charge;

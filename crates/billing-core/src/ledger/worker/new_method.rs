@@ -1,17 +1,14 @@
 //! Restarts a declined invoice when its customer has a payment method that it has not tried.
 
-use crate::audit::AuditEvent;
-use crate::collection::TriedMethods;
-use crate::command::RetryWithNewMethod;
-use crate::ids::{Evidence, FencingToken, WallTime};
-use crate::ledger::money::after_attempt::needs_operator_to_restart;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::limits::{NEW_METHOD_AWAITED_MS, TRIED_METHODS_MAX};
-use crate::order::{Order, OrderStage};
-use crate::rejection::Rejection;
-use crate::reply::Reply;
+use billing_types::limits::{NEW_METHOD_AWAITED_MS, TRIED_METHODS_MAX};
+use billing_types::order::{Order, OrderStage};
+use billing_types::{
+    AuditEvent, Evidence, FencingToken, Rejection, Reply, RetryWithNewMethod, TriedMethods,
+    WallTime,
+};
+
+use crate::ledger::money::needs_operator_to_restart;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// Makes the invoice due with its whole schedule, if it awaits a new method and has not tried
 /// this one. Replies with its status in any case.

@@ -1,22 +1,17 @@
 //! Records another program's payment with its customer. `money/payers.rs` decides whether it counts.
 
 use billing_account::Line;
+use billing_types::journal::{FactKind, Origin};
+use billing_types::{
+    AuditEvent, Doubt, EntryKind, FencingToken, RecordCustomerPayment, RecordEntry, Rejection,
+    Reply,
+};
 
-use crate::audit::AuditEvent;
-use crate::command::{RecordCustomerPayment, RecordEntry};
-use crate::entry::EntryKind;
-use crate::ids::FencingToken;
-use crate::journal::{Doubt, FactKind, Origin};
-use crate::ledger::money::change::change_money;
-use crate::ledger::money::entries::doubt_after_lowering;
-use crate::ledger::money::journal::{append_fact, check_entry_limit, posting_of};
-use crate::ledger::money::payers::{count_payment, has_payer, paid_by};
-use crate::ledger::money::status::MoneyChangeCause;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
-use crate::rejection::Rejection;
-use crate::reply::Reply;
+use crate::ledger::money::{
+    MoneyChangeCause, append_fact, change_money, check_entry_limit, count_payment,
+    doubt_after_lowering, has_payer, paid_by, posting_of,
+};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Records a new payment by another customer, so that it never counts before the answer.
 pub(crate) fn record_void_payment(

@@ -5,18 +5,14 @@
 //! three times, and books 120. A job that only numbers its attempts sends the same calls, so only a
 //! person can tell the two apart.
 
-use crate::audit::AuditEvent;
-use crate::command::ReportRepeat;
-use crate::debt::{InvoiceNextStep, NextStepKind};
-use crate::ids::FencingToken;
-use crate::ledger::collection::matters::repeats_to_check;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
-use crate::limits::{REPEAT_KEYS_MAX, REPEATS_KEPT_MAX};
-use crate::order::UncheckedRepeats;
-use crate::rejection::Rejection;
-use crate::reply::Reply;
+use billing_types::limits::{REPEAT_KEYS_MAX, REPEATS_KEPT_MAX};
+use billing_types::order::UncheckedRepeats;
+use billing_types::{
+    AuditEvent, FencingToken, InvoiceNextStep, NextStepKind, Rejection, Reply, ReportRepeat,
+};
+
+use crate::ledger::collection::repeats_to_check;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Records a repeat with other metadata, so that the invoice needs a person. A repeat that the
 /// invoice knows changes nothing, even after an operator has accepted it.

@@ -3,29 +3,24 @@
 //! time-outs never prove that the customer was not charged.
 
 use billing_leases::{Decline, Proof};
+use billing_types::addition::Addition;
+use billing_types::limits::PENDING_MS_MAX;
+use billing_types::{
+    AttemptOutcome, AuditEvent, FencingToken, Finality, NotCharged, ObjectId, Rejection, Reply,
+    Retry, RetryInMs, ReviewReason, SettleCharge, rule,
+};
 
 use super::orders::declines::{count_decline, next_wait, scheduled_wait, store_decline};
 use super::orders::requests::{is_for_unknown_customer, take_debt_back};
 use super::terms::check_no_own_charges;
-use crate::addition::Addition;
-use crate::audit::AuditEvent;
-use crate::command::{AttemptOutcome, Finality, NotCharged, Retry, SettleCharge};
 use crate::digest::{Tag, digest};
-use crate::ids::{FencingToken, ObjectId, RetryInMs};
-use crate::ledger::attempt::attempts::check_key;
-use crate::ledger::attempt::ends::{NextAttempt, record_decline, waits_for_object};
-use crate::ledger::attempt::invoices::{put_in_review, review_if_unanswered};
-use crate::ledger::attempt::payments::ReportedAttempt;
-use crate::ledger::lease::holders::{end_lease_by_command, lease_refusal};
-use crate::ledger::money::attempt_end::end_without_charge;
-use crate::ledger::money::entries::record_outcome;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::{InvoiceHandle, not_found};
-use crate::ledger::record::state::{Invoice, LastSettlement, Phase};
-use crate::limits::PENDING_MS_MAX;
-use crate::rejection::Rejection;
-use crate::reply::{Reply, ReviewReason};
-use crate::rule;
+use crate::ledger::attempt::{
+    NextAttempt, ReportedAttempt, check_key, put_in_review, record_decline, review_if_unanswered,
+    waits_for_object,
+};
+use crate::ledger::lease::{end_lease_by_command, lease_refusal};
+use crate::ledger::money::{end_without_charge, record_outcome};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, LastSettlement, Phase, not_found};
 
 /// The code with which a gate ends the unsent attempt of a cancelled invoice.
 const WITHDRAWN: &str = "withdrawn";

@@ -1,11 +1,10 @@
 //! Refuses a gate's charge for its invoice, its provider account or its parameters. Changes nothing.
 
-use crate::command::{ProviderAccount, Terms};
-use crate::ids::InvoiceId;
-use crate::ledger::attempt::attempts::{allows_mode, check_charges_allowed, check_not_paused};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::state::Invoice;
-use crate::rejection::{Rejection, invalid};
+use billing_types::rejection::invalid;
+use billing_types::{InvoiceId, ProviderAccount, Rejection, Terms};
+
+use crate::ledger::attempt::{allows_mode, check_charges_allowed, check_not_paused};
+use crate::ledger::record::{Context, Invoice};
 
 /// Refuses another provider account or mode than that of the invoice's charge request. A
 /// request to a test worker must never be charged with a live key.

@@ -4,9 +4,9 @@
 //! invoice of release 7, and `status.rs` sets the status of a record that has no journal yet.
 
 pub(super) mod one_sum;
-pub(crate) mod status;
+pub(super) mod status;
 
-use crate::ledger::record::state::Invoice;
+use crate::ledger::record::Invoice;
 
 /// Drops the fields of releases 3 and 4, whose content the record's first journal has taken over.
 pub(super) fn drop_older_fields(invoice: &mut Invoice) {

@@ -1,14 +1,12 @@
 //! Lets the waiting version of an own invoice of release 7 count, when the invoice gets the one sum.
 //! Until then, that version overrides its balance.
 
-use crate::journal::{FactKind, Origin};
-use crate::ledger::attempt::invoices::store_submission;
-use crate::ledger::attempt::payments::pin_amounts;
+use billing_types::journal::{FactKind, Origin};
+
+use crate::ledger::attempt::{pin_amounts, store_submission};
 use crate::ledger::money::journal::append_from;
 use crate::ledger::money::waivers::{add_waiver, explain_refunds};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Lets the total of a waiting version count, and returns whether there was one.
 pub(crate) fn count_waiting_total(cx: &mut Context, invoice: &mut InvoiceHandle) -> bool {

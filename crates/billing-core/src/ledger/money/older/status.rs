@@ -1,17 +1,13 @@
 //! Sets the status of a record that has the entries of release 3 or 4, by the rules of those releases.
 
-use crate::audit::AuditEvent;
-use crate::debt::{ROW_CLOSED, StopReason};
-use crate::entry::EntryKind;
-use crate::ids::{AmountMinor, Evidence};
-use crate::ledger::attempt::invoices::{close_invoice, put_in_review, review_if_unanswered};
+use billing_types::debt::ROW_CLOSED;
+use billing_types::legacy_entry::{Decision, Entry};
+use billing_types::limits::AMOUNT_MINOR_MAX;
+use billing_types::{AmountMinor, AuditEvent, EntryKind, Evidence, ReviewReason, StopReason};
+
+use crate::ledger::attempt::{close_invoice, put_in_review, review_if_unanswered};
 use crate::ledger::money::journal::raise_alarm;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::legacy_entry::{Decision, Entry};
-use crate::limits::AMOUNT_MINOR_MAX;
-use crate::reply::ReviewReason;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// Records that the merchant waives the unpaid rest. For a record without entries, the caller
 /// sets the phase or withdraws the attempt instead.

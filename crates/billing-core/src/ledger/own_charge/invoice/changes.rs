@@ -1,30 +1,22 @@
 //! Lets an application cancel and retry its invoice, and record a transfer or a credit note. Leaves the
 //! money to the rules that every invoice has. See docs/internals/own-invoices.md.
 
+use billing_types::limits::OWN_RETRIES_MAX;
+use billing_types::rejection::invalid;
+use billing_types::{
+    Awaited, CancelDebt, CancelInvoice, EntryKind, Evidence, OwnChange, OwnEntry, OwnInvoiceView,
+    Owner, RecordEntry, Reference, Rejection, RetryInvoice, ReviewReason, rule,
+};
+
 use super::versions::follow_version;
 use super::waivers::was_reopened;
-use crate::command::{CancelDebt, CancelInvoice, OwnChange, OwnEntry, RecordEntry, RetryInvoice};
-use crate::debt::{Awaited, Owner};
 use crate::digest::{Tag, digest};
-use crate::entry::EntryKind;
-use crate::ids::{Evidence, Reference};
-use crate::ledger::collection::case::needs_person;
-use crate::ledger::collection::causes::{Note, store_note};
-use crate::ledger::money::awaited::record_early;
-use crate::ledger::money::cancellation::cancel_debt;
-use crate::ledger::money::requeue::retry_invoice;
-use crate::ledger::money::unrecorded::check_news_recorded;
+use crate::ledger::collection::{Note, needs_person, store_note};
+use crate::ledger::money::{cancel_debt, check_news_recorded, record_early, retry_invoice};
 use crate::ledger::own_charge::attempt_end::await_next_call;
 use crate::ledger::own_charge::next_call::with_next_call;
 use crate::ledger::own_charge::state::{check_is_own, give_to_application, own_state};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::limits::OWN_RETRIES_MAX;
-use crate::own_invoice::OwnInvoiceView;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::ReviewReason;
-use crate::rule;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// Applies the change. All but a retry may come before the first Begin. Refuses an invoice that
 /// workers may charge.

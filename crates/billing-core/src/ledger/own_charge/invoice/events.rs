@@ -1,13 +1,12 @@
 //! Says what an event shows of its invoice. See docs/reference/events.md.
 
 use billing_account::{Book, Line, lost_here};
+use billing_types::event_view::{EventEntryView, EventInvoiceView};
+use billing_types::journal::FactKind;
+use billing_types::{AmountMinor, EntryKind, Reference};
 
-use crate::entry::EntryKind;
-use crate::event_view::{EventEntryView, EventInvoiceView};
-use crate::ids::{AmountMinor, Reference};
-use crate::journal::FactKind;
 use crate::ledger::own_charge::state::check_is_own;
-use crate::ledger::record::state::Invoice;
+use crate::ledger::record::Invoice;
 
 pub(crate) fn event_view_of(invoice: &Invoice, to_refund: u64) -> EventInvoiceView {
     let account = invoice.account();

@@ -5,8 +5,8 @@
 //! - `waivers.rs` gives money up, keeps an excess, and reopens a paid or cancelled invoice.
 //! - `view.rs` and `events.rs` build what clients see.
 
-pub(crate) mod changes;
-pub(crate) mod events;
-pub(crate) mod versions;
-pub(crate) mod view;
-pub(crate) mod waivers;
+pub(super) mod changes;
+pub(super) mod events;
+pub(super) mod versions;
+pub(super) mod view;
+pub(super) mod waivers;

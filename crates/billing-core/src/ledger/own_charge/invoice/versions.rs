@@ -1,19 +1,12 @@
 //! Lets a higher version of an invoice correct its debt. See docs/internals/own-invoices.md.
 
-use crate::command::StateDebt;
-use crate::debt::Owner;
-use crate::ids::Priority;
-use crate::journal::Origin;
-use crate::ledger::collection::matters::asks_only_about_version;
-use crate::ledger::money::change::adopt_one_sum_for_version;
-use crate::ledger::money::debts::{apply_statement, store_correction};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::debt::submission_of;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::own_charge::{OwnChargeState, OwnDebt};
-use crate::own_invoice::OwnVersion;
-use crate::reply::Reply;
+use billing_types::journal::Origin;
+use billing_types::own_invoice::OwnVersion;
+use billing_types::{OwnChargeState, OwnDebt, Owner, Priority, Reply, StateDebt};
+
+use crate::ledger::collection::asks_only_about_version;
+use crate::ledger::money::{adopt_one_sum_for_version, apply_statement, store_correction};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, submission_of};
 
 /// Stores a new version, which must not be outdated, and corrects the debt if that is possible now.
 pub(crate) fn raise_version(

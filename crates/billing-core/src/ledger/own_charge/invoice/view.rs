@@ -3,24 +3,19 @@
 use std::collections::BTreeSet;
 
 use billing_leases::Attempt;
+use billing_types::addition::Addition;
+use billing_types::own_charge::OwnAttempt;
+use billing_types::{
+    Doubt, DoubtedPaymentView, EntryKind, LostPaymentView, OwnAttemptView, OwnChargeView,
+    PendingPaymentView, Reference,
+};
 
-use crate::addition::Addition;
-use crate::entry::EntryKind;
-use crate::ids::Reference;
-use crate::journal::Doubt;
-use crate::ledger::attempt::attempts::own_key;
-use crate::ledger::collection::case::standing_refusals;
-use crate::ledger::collection::matters::asks_about_version;
-use crate::ledger::money::doubts::{dates_of_return, has_assumed_date};
-use crate::ledger::money::unrecorded::open_unrecorded_news;
+use crate::ledger::attempt::own_key;
+use crate::ledger::collection::{asks_about_version, standing_refusals};
+use crate::ledger::money::{dates_of_return, has_assumed_date, open_unrecorded_news};
 use crate::ledger::own_charge::payment::tracked::{entry_of, holds_entry, unnamed_payment_of};
 use crate::ledger::own_charge::permission::look_up::in_flight_until_wall;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::state::Invoice;
-use crate::own_charge::{
-    DoubtedPaymentView, LostPaymentView, OwnAttempt, OwnAttemptView, OwnChargeView,
-    PendingPaymentView,
-};
+use crate::ledger::record::{Context, Invoice};
 
 /// Returns what clients see of the invoice's own charges, or None if it has none.
 pub(crate) fn own_charge_view(cx: &Context, invoice: &Invoice) -> Option<OwnChargeView> {

@@ -2,23 +2,18 @@
 //! make money due again. Each is a waiver with an amount. See docs/internals/own-sum.md.
 
 use billing_account::{Account, Line, Question};
+use billing_types::journal::{Fact, FactKind, Origin};
+use billing_types::rejection::invalid;
+use billing_types::{
+    AmountMinor, EntryKind, Evidence, Money, Reference, Rejection, Reply, RequeueInvoice,
+};
 
-use crate::command::RequeueInvoice;
-use crate::entry::EntryKind;
-use crate::ids::{AmountMinor, Evidence, Reference};
-use crate::journal::{Fact, FactKind, Origin};
-use crate::ledger::money::change::change_money;
-use crate::ledger::money::journal::{append_fact, check_room, new_fact};
-use crate::ledger::money::requeue::requeue_invoice;
-use crate::ledger::money::status::{MoneyChangeCause, needs_review};
-use crate::ledger::money::waivers::waiver;
+use crate::ledger::money::{
+    MoneyChangeCause, append_fact, change_money, check_room, needs_review, new_fact,
+    requeue_invoice, waiver,
+};
 use crate::ledger::own_charge::attempt_end::await_next_call;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::money::Money;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// What an operator's "charged" does for a payment that counts already.
 enum Confirmation {

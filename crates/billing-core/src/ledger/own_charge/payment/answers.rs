@@ -3,6 +3,13 @@
 
 use billing_account::Question;
 use billing_leases::Attempt;
+use billing_types::addition::Addition;
+use billing_types::journal::FactKind;
+use billing_types::limits::UNRECORDED_NEWS_MAX;
+use billing_types::rejection::invalid;
+use billing_types::{
+    AttemptNumber, Charged, Doubt, EntryAnswer, Reference, Rejection, Reply, UnrecordedNews,
+};
 
 use super::life_cycle::record_status;
 use super::questions::{claim_doubted_payment, claim_returned_payment, is_second_id_in_question};
@@ -12,26 +19,13 @@ use super::tracked::{
     Report, Source, attempt_of, end_pending, entry_of, holds_entry, is_unresolved, loss_of,
     succeeded,
 };
-use crate::addition::Addition;
-use crate::command::{Charged, EntryAnswer};
-use crate::ids::{AttemptNumber, Reference};
-use crate::journal::{Doubt, FactKind};
-use crate::ledger::attempt::invoices::review_if_unanswered;
-use crate::ledger::money::change::change_money;
-use crate::ledger::money::doubts::{
-    Direction, direction_of, doubt_money_back, doubt_unclear_reversal,
+use crate::ledger::attempt::review_if_unanswered;
+use crate::ledger::money::{
+    Direction, MoneyChangeCause, append_fact, audit_entry, change_money, check_room, direction_of,
+    doubt_money_back, doubt_unclear_reversal, note_unchecked_payment, open_unrecorded_news,
 };
-use crate::ledger::money::journal::{append_fact, audit_entry, check_room};
-use crate::ledger::money::status::MoneyChangeCause;
-use crate::ledger::money::unchecked::note_unchecked_payment;
-use crate::ledger::money::unrecorded::open_unrecorded_news;
 use crate::ledger::own_charge::invoice::versions::accept_version;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::limits::UNRECORDED_NEWS_MAX;
-use crate::own_payment::UnrecordedNews;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
+use crate::ledger::record::{Context, InvoiceHandle};
 
 /// Records the answer. A repeat changes no money. Refuses an invoice that workers charge.
 pub(crate) fn answer_entry(

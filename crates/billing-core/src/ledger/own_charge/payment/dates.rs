@@ -1,17 +1,15 @@
 //! Gives an entry the provider's date in place of one that the ledger has only assumed, so that its
 //! money counts in the right month.
 
+use billing_types::addition::Addition;
+use billing_types::journal::FactKind;
+use billing_types::{EntryDate, Reference, TimeRange};
+
 use super::tracked::Report;
-use crate::addition::Addition;
-use crate::ids::Reference;
-use crate::journal::{EntryDate, FactKind};
-use crate::ledger::money::change::change_money;
-use crate::ledger::money::doubts::has_assumed_date;
-use crate::ledger::money::journal::{append_fact, check_room};
-use crate::ledger::money::status::MoneyChangeCause;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::time_range::TimeRange;
+use crate::ledger::money::{
+    MoneyChangeCause, append_fact, change_money, check_room, has_assumed_date,
+};
+use crate::ledger::record::{Context, InvoiceHandle};
 
 /// In every time zone, a day begins with a quarter of an hour in UTC.
 const QUARTER_HOUR_MS: u64 = 900_000;

@@ -4,16 +4,14 @@
 //! these invoices are never asked for, so their record is hidden and moves to the archive. It draws
 //! no conclusion until then, because it knows neither the total nor the currency.
 
-use crate::command::{PaymentStatus, ReportPayment};
-use crate::debt::{Awaited, Owner};
-use crate::ids::AttemptNumber;
+use billing_types::limits::EARLY_NEWS_MAX;
+use billing_types::own_payment::EarlyNews;
+use billing_types::{
+    AttemptNumber, Awaited, Bound, Owner, PaymentStatus, Rejection, ReportPayment, TimeRange,
+};
+
 use crate::ledger::own_charge::state::give_to_application;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::limits::EARLY_NEWS_MAX;
-use crate::own_payment::EarlyNews;
-use crate::rejection::{Bound, Rejection};
-use crate::time_range::TimeRange;
+use crate::ledger::record::{Context, InvoiceHandle};
 
 /// Keeps the news, unless it is kept already. `lost_attempt` is set if it has the reference of
 /// this invoice's attempt, which a restore must have lost. The invoice then needs a person.

@@ -1,6 +1,8 @@
 //! The life cycle of an own payment: its state, and what each report does in each state. The table
 //! in docs/internals/own-payments.md has the same rows.
 
+use billing_types::{AmountMinor, Doubt, PaymentStatus, Reference, Rejection, rule};
+
 use super::money_back::record_money_back;
 use super::pending::{
     confirm_pending, end_pending_as_failed, note_old_failure, record_late_pending,
@@ -13,15 +15,8 @@ use super::tracked::{
     Order, Report, Source, attempt_of, entry_of, has_ended_before, has_failed_before, holds_entry,
     loss_of, order_of, unnamed_payment_of,
 };
-use crate::command::PaymentStatus;
-use crate::ids::{AmountMinor, Reference};
-use crate::journal::Doubt;
-use crate::ledger::money::doubts::BackKind;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
-use crate::rejection::Rejection;
-use crate::rule;
+use crate::ledger::money::BackKind;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// What the ledger knows of a payment. It is derived from the journal and the tracked payments.
 #[derive(Clone, Copy)]

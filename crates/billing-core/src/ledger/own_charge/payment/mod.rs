@@ -9,16 +9,16 @@
 //! - `questions.rs` asks a person about a payment, and `answers.rs` takes the answers.
 //! - `tracked.rs` keeps the payments that the journal does not have.
 
-pub(crate) mod answers;
-pub(crate) mod dates;
+pub(super) mod answers;
+pub(super) mod dates;
 mod early_news;
 pub(super) mod life_cycle;
 mod money_back;
-pub(crate) mod news;
+pub(super) mod news;
 pub(super) mod outcome;
 pub(super) mod pending;
-pub(crate) mod questions;
-pub(crate) mod reversals;
+pub(super) mod questions;
+pub(super) mod reversals;
 mod second_ids;
 mod success;
-pub(crate) mod tracked;
+pub(super) mod tracked;

@@ -1,6 +1,11 @@
 //! Records the returns and refunds of own payments. `reversals.rs` decides whether one still counts.
 
 use billing_account::Account;
+use billing_types::addition::Addition;
+use billing_types::rejection::invalid;
+use billing_types::{
+    AmountMinor, Doubt, EntryKind, MoneyBack, RecordEntry, Reference, Rejection, WallTime,
+};
 
 use super::dates::replace_assumed_date;
 use super::questions::{
@@ -12,19 +17,12 @@ use super::success::record_implied_success;
 use super::tracked::{
     Order, Report, entry_of, holds_entry, is_unresolved, loss_of, order_of, track_payment,
 };
-use crate::addition::Addition;
-use crate::command::{MoneyBack, RecordEntry};
-use crate::entry::EntryKind;
-use crate::ids::{AmountMinor, Reference, WallTime};
-use crate::journal::Doubt;
-use crate::ledger::money::doubts::{BackKind, Direction, direction_of, twins};
-use crate::ledger::money::returns::{record_return, verify};
-use crate::ledger::money::unrecorded::{has_money_back_of, kind_of_money_back};
+use crate::ledger::money::{
+    BackKind, Direction, direction_of, has_money_back_of, kind_of_money_back, record_return, twins,
+    verify,
+};
 use crate::ledger::own_charge::additions::has_money_back;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
-use crate::rejection::{Rejection, invalid};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Records a return or a refund. Refuses the id of any other entry, and a repeat with another
 /// amount.

@@ -2,6 +2,14 @@
 //! status.
 
 use billing_leases::Attempt;
+use billing_types::addition::Addition;
+use billing_types::limits::{DAY_MS, REFERENCES_TRIED};
+use billing_types::rejection::invalid;
+use billing_types::{
+    AttemptNumber, AuditEvent, Charged, Day, Detail, Doubt, Evidence, FencingToken, IdempotencyKey,
+    PaymentStatus, QuestionPayment, Rejection, Reply, ReportPayment, Resolution, TimeRange,
+    UnrecordedNews, rule,
+};
 
 use super::answers::note_unrecorded_news;
 use super::dates::replace_assumed_date;
@@ -11,24 +19,10 @@ use super::questions::question_payment;
 use super::tracked::{
     Report, Source, attempt_of, entry_of, holds_entry, track_payment, unnamed_payment_of,
 };
-use crate::addition::Addition;
-use crate::audit::AuditEvent;
-use crate::command::{Charged, PaymentStatus, QuestionPayment, ReportPayment, Resolution};
-use crate::day::Day;
-use crate::ids::{AttemptNumber, Detail, Evidence, FencingToken, IdempotencyKey};
-use crate::journal::Doubt;
-use crate::ledger::attempt::attempts::own_key;
-use crate::ledger::money::unchecked::note_unchecked_from;
+use crate::ledger::attempt::own_key;
+use crate::ledger::money::note_unchecked_from;
 use crate::ledger::own_charge::state::{check_not_for_workers, give_to_application, own_reply};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::{InvoiceHandle, not_found};
-use crate::ledger::record::state::Invoice;
-use crate::limits::{DAY_MS, REFERENCES_TRIED};
-use crate::own_payment::UnrecordedNews;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
-use crate::rule;
-use crate::time_range::TimeRange;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, not_found};
 
 /// Records news about a payment, and replies with what Begin would answer now.
 ///

@@ -2,28 +2,21 @@
 //! operator where those reports contradict each other.
 
 use billing_leases::Proof;
+use billing_types::addition::Addition;
+use billing_types::{
+    AttemptNumber, AttemptState, Charged, Doubt, EntryKind, OwnPayment, RecordEntry, Reference,
+    Rejection, WallTime,
+};
 
 use super::questions::{has_other_sum, is_second_id_in_question, question_payment};
 use super::second_ids::doubt_twin_of_returned;
 use super::tracked::{attempt_of, loss_of, unnamed_payment_of};
-use crate::addition::Addition;
-use crate::command::{Charged, OwnPayment, RecordEntry};
-use crate::entry::EntryKind;
-use crate::ids::{AttemptNumber, Reference, WallTime};
-use crate::journal::Doubt;
-use crate::ledger::attempt::attempts::own_key;
-use crate::ledger::attempt::payments::ReportedAttempt;
-use crate::ledger::money::entries::record_doubted_money_in;
-use crate::ledger::money::journal::posting_of;
-use crate::ledger::money::second_ids::derived_id;
+use crate::ledger::attempt::{ReportedAttempt, own_key};
+use crate::ledger::money::{derived_id, posting_of, record_doubted_money_in};
 use crate::ledger::own_charge::additions::stored_doubt;
 use crate::ledger::own_charge::attempt_end::contradict_person;
 use crate::ledger::own_charge::permission::unsent::has_former_payer;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
-use crate::rejection::Rejection;
-use crate::reply::AttemptState;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Records a payment as the outcome of this attempt, with the provider's date `at`.
 pub(crate) fn record_attempts_payment(

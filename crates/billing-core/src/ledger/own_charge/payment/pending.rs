@@ -1,31 +1,25 @@
 //! Records that an own payment is pending or has failed, and ends the attempt of a failed one.
 
 use billing_leases::{Attempt, Decline, Proof};
+use billing_types::addition::Addition;
+use billing_types::limits::OTHER_PAYMENT_AWAITED_MS;
+use billing_types::own_payment::Pending;
+use billing_types::{
+    AuditEvent, Detail, Doubt, FencingToken, Finality, OwnRetry, PaymentFailure, Reference,
+    Rejection, Unpaid, UnpaidCause, rule,
+};
 
 use super::questions::question_payment;
 use super::tracked::{
     Order, Report, Source, attempt_of, entry_of, holds_entry, is_unresolved, track_payment,
 };
-use crate::addition::Addition;
-use crate::audit::AuditEvent;
-use crate::collection::{Unpaid, UnpaidCause};
-use crate::command::{Finality, OwnRetry, PaymentFailure};
-use crate::ids::{Detail, FencingToken, Reference};
-use crate::journal::Doubt;
-use crate::ledger::attempt::ends::{NextAttempt, keep_wait, record_decline};
-use crate::ledger::attempt::invoices::close_invoice;
+use crate::ledger::attempt::{NextAttempt, close_invoice, keep_wait, record_decline};
 use crate::ledger::own_charge::additions::failed_payment_article;
 use crate::ledger::own_charge::attempt_end::{
     await_next_call, end_own_attempt, next_after_decline,
 };
 use crate::ledger::own_charge::state::{give_to_application, is_key_honoured};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::limits::OTHER_PAYMENT_AWAITED_MS;
-use crate::own_payment::Pending;
-use crate::rejection::Rejection;
-use crate::rule;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// Records that a payment is pending from now on. `after_end` is set if the payment has ended
 /// before, and says where the report stands against that end.

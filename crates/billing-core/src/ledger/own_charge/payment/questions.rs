@@ -1,24 +1,17 @@
 //! Asks a person about an own payment, and ends an attempt with a payment that is in question.
 
 use billing_account::{Line, Question};
+use billing_types::addition::Addition;
+use billing_types::journal::FactKind;
+use billing_types::{
+    AttemptNumber, AuditEvent, Charged, Doubt, Evidence, FencingToken, Reference, VoidReason, rule,
+};
 
 use super::tracked::{attempt_of, entry_of, is_unresolved, unnamed_payment_of};
-use crate::addition::Addition;
-use crate::audit::AuditEvent;
-use crate::command::Charged;
-use crate::entry::VoidReason;
-use crate::ids::{AttemptNumber, Evidence, FencingToken, Reference};
-use crate::journal::{Doubt, FactKind};
-use crate::ledger::collection::matters::{asks_about_version, awaits_payment_for_version};
-use crate::ledger::money::change::change_money;
-use crate::ledger::money::journal::append_fact;
-use crate::ledger::money::status::MoneyChangeCause;
-use crate::ledger::money::unrecorded::open_unrecorded_news;
+use crate::ledger::collection::{asks_about_version, awaits_payment_for_version};
+use crate::ledger::money::{MoneyChangeCause, append_fact, change_money, open_unrecorded_news};
 use crate::ledger::own_charge::additions::stored_doubt;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
-use crate::rule;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Ends the unresolved attempt `number` with a returned payment that news has reported without a
 /// reference, and returns whether it has done so. After a retry it does not, because the attempt

@@ -5,31 +5,24 @@
 //! cannot tell, a person is asked.
 
 use billing_account::Line;
+use billing_types::journal::{FactKind, Origin, Posting};
+use billing_types::limits::{ENTRIES_MAX, FACTS_MAX};
+use billing_types::rejection::invalid;
+use billing_types::{
+    AmountMinor, Bound, Doubt, EntryDate, EntryKind, PaymentNews, Reference, Rejection,
+    ReportOnPayment, TimeRange, VoidReason, WallTime, rule,
+};
 
 use super::questions::{await_retry, question_payment};
 use super::second_ids::{join_payments, payment_that_may_be};
 use super::success::record_implied_success;
 use super::tracked::{Report, Source, entry_of, holds_entry, note_date};
-use crate::command::{PaymentNews, ReportOnPayment};
-use crate::entry::{EntryKind, VoidReason};
-use crate::ids::{AmountMinor, Reference, WallTime};
-use crate::journal::{Doubt, EntryDate, FactKind, Origin, Posting};
-use crate::ledger::money::change::change_money;
-use crate::ledger::money::doubts::{
-    BackKind, Direction, dates_of_return, direction_of, doubt_money_back, has_assumed_date,
+use crate::ledger::money::{
+    BackKind, Direction, MoneyChangeCause, append_from, change_money, count_again, dates_of_return,
+    direction_of, doubt_money_back, has_assumed_date, kind_of_money_back, reverse,
     store_return_dates, suspect_reversal,
 };
-use crate::ledger::money::journal::append_from;
-use crate::ledger::money::returns::{count_again, reverse};
-use crate::ledger::money::status::MoneyChangeCause;
-use crate::ledger::money::unrecorded::kind_of_money_back;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
-use crate::limits::{ENTRIES_MAX, FACTS_MAX};
-use crate::rejection::{Bound, Rejection, invalid};
-use crate::rule;
-use crate::time_range::TimeRange;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// The most facts that one piece of news about a return adds to the journal.
 const FACTS_PER_NEWS_MAX: usize = 4;

@@ -4,21 +4,17 @@
 //! The ledger never joins two ids by itself, because a library may have sent the request twice.
 
 use billing_account::{Account, Line};
+use billing_types::addition::Addition;
+use billing_types::journal::FactKind;
+use billing_types::rejection::invalid;
+use billing_types::{Doubt, EntryKind, Evidence, Reference, Rejection, WallTime};
 
 use super::questions::{await_retry, question_payment};
 use super::tracked::{attempt_of, entry_of, note_date};
-use crate::addition::Addition;
-use crate::entry::EntryKind;
-use crate::ids::{Evidence, Reference, WallTime};
-use crate::journal::{Doubt, FactKind};
-use crate::ledger::money::change::change_money;
-use crate::ledger::money::doubts::doubt_money_back;
-use crate::ledger::money::journal::{append_fact, check_room};
-use crate::ledger::money::status::MoneyChangeCause;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
-use crate::rejection::{Rejection, invalid};
+use crate::ledger::money::{
+    MoneyChangeCause, append_fact, change_money, check_room, doubt_money_back,
+};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Asks about a new payment that may be a returned one under a second id. It would otherwise pay
 /// the invoice with money that is gone. It is surely another payment if an attempt has made it

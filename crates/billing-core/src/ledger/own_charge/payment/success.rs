@@ -1,5 +1,12 @@
 //! Records that an own payment has succeeded, as news, a look-up or a person reports it.
 
+use billing_types::addition::Addition;
+use billing_types::journal::FactKind;
+use billing_types::{
+    AmountMinor, AttemptNumber, Charged, Currency, Doubt, EntryKind, OwnPayment, RecordEntry,
+    Rejection, rule,
+};
+
 use super::life_cycle::record_status;
 use super::outcome::record_attempts_payment;
 use super::questions::{has_other_sum, question_payment, settle_by_entry};
@@ -8,24 +15,13 @@ use super::tracked::{
     Order, Report, Source, end_pending, entry_of, has_ended_before, holds_entry, is_unresolved,
     note_date, order_of, succeeded, track_payment, unnamed_payment_of,
 };
-use crate::addition::Addition;
-use crate::command::{Charged, OwnPayment, RecordEntry};
-use crate::currency::Currency;
-use crate::entry::EntryKind;
-use crate::ids::{AmountMinor, AttemptNumber};
-use crate::journal::{Doubt, FactKind};
-use crate::ledger::attempt::payments::ReportedAttempt;
-use crate::ledger::money::entries::{record_doubted_money_in, record_outcome};
-use crate::ledger::money::journal::{append_fact, posting_of};
-use crate::ledger::money::second_ids::asks_about_second_id;
+use crate::ledger::attempt::ReportedAttempt;
+use crate::ledger::money::{
+    append_fact, asks_about_second_id, posting_of, record_doubted_money_in, record_outcome,
+};
 use crate::ledger::own_charge::additions::{doubt_with_guess, stored_doubt};
 use crate::ledger::own_charge::permission::unsent::has_former_payer;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::payments::repeated_id;
-use crate::ledger::record::state::Invoice;
-use crate::rejection::Rejection;
-use crate::rule;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, repeated_id};
 
 /// Records the first success of a payment. `doubt`: what its earlier news contradicts.
 pub(super) fn record_success(

@@ -2,17 +2,14 @@
 //! a payment in order. Records no money, and ends no attempt.
 
 use billing_leases::{Attempt, Proof};
+use billing_types::limits::TRACKED_PAYMENTS_MAX;
+use billing_types::own_payment::TrackedPayment;
+use billing_types::{
+    AmountMinor, AttemptNumber, Bound, ClusterTime, Currency, EntryKind, IdempotencyKey,
+    PaymentStatus, Reference, Rejection, TimeRange, VoidReason, WallTime,
+};
 
-use crate::command::PaymentStatus;
-use crate::currency::Currency;
-use crate::entry::{EntryKind, VoidReason};
-use crate::ids::{AmountMinor, AttemptNumber, ClusterTime, IdempotencyKey, Reference, WallTime};
-use crate::ledger::record::payments::repeated_id;
-use crate::ledger::record::state::Invoice;
-use crate::limits::TRACKED_PAYMENTS_MAX;
-use crate::own_payment::TrackedPayment;
-use crate::rejection::{Bound, Rejection};
-use crate::time_range::TimeRange;
+use crate::ledger::record::{Invoice, repeated_id};
 
 /// A report about one payment, without its status.
 #[derive(Clone, Copy)]

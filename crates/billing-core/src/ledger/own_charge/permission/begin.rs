@@ -3,25 +3,22 @@
 use std::sync::Arc;
 
 use billing_leases::Attempt;
+use billing_types::addition::Addition;
+use billing_types::own_charge::RunningHolder;
+use billing_types::{
+    AccountId, AcquireLease, Admission, AttemptState, BeginCharge, ClusterTime, FencingToken,
+    InvoiceStatus, OwnChargeState, OwnLease, OwnPermission, OwnTimes, Rejection, Reply, Requester,
+    ReviewReason, Terms, TtlMs, ValidForMs, WaitMs, WallTime, rule,
+};
 
 use super::look_up::{awaits_look_up, take_callers_terms, with_ticket};
 use super::refusals::{check_own_lease, grant_begin, refuse_begin};
 use super::request::Begin;
 use super::unsent::{kept_key, look_up_unsent, resume_unsent};
-use crate::addition::Addition;
-use crate::command::{AcquireLease, Admission, BeginCharge, OwnLease, OwnTimes, Requester, Terms};
-use crate::ids::{AccountId, ClusterTime, FencingToken, TtlMs, ValidForMs, WaitMs, WallTime};
-use crate::ledger::attempt::attempts::{check_not_paused, open_attempt, own_key, take_over};
-use crate::ledger::attempt::invoices::put_in_review;
-use crate::ledger::lease::holders::{held_by_other, lease_view};
+use crate::ledger::attempt::{check_not_paused, open_attempt, own_key, put_in_review, take_over};
+use crate::ledger::lease::{held_by_other, lease_view};
 use crate::ledger::own_charge::state::{give_to_application, may_continue, own_refusal};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
-use crate::own_charge::{OwnChargeState, OwnPermission, RunningHolder};
-use crate::rejection::Rejection;
-use crate::reply::{AttemptState, InvoiceStatus, Reply, ReviewReason};
-use crate::rule;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// The account in the terms of an own attempt. Its provider is `manual`, because the ledger cannot
 /// know whether the application charges in live or test mode.

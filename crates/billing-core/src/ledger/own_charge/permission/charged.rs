@@ -1,14 +1,14 @@
 //! Records a holder's word that its attempt has charged the customer.
 
 use billing_leases::Attempt;
+use billing_types::addition::Addition;
+use billing_types::{
+    EntryKind, FencingToken, FinishOwnCharge, IdempotencyKey, OwnPayment, RecordEntry, Reference,
+    Rejection,
+};
 
-use crate::addition::Addition;
-use crate::command::{FinishOwnCharge, OwnPayment, RecordEntry};
-use crate::entry::EntryKind;
-use crate::ids::{FencingToken, IdempotencyKey, Reference};
-use crate::ledger::attempt::payments::ReportedAttempt;
-use crate::ledger::money::entries::record_money_in;
-use crate::ledger::money::journal::posting_of;
+use crate::ledger::attempt::ReportedAttempt;
+use crate::ledger::money::{posting_of, record_money_in};
 use crate::ledger::own_charge::payment::life_cycle::record_status;
 use crate::ledger::own_charge::payment::outcome::{id_of, record_attempts_payment};
 use crate::ledger::own_charge::payment::questions::{
@@ -17,11 +17,7 @@ use crate::ledger::own_charge::payment::questions::{
 use crate::ledger::own_charge::payment::tracked::{
     Report, Source, attempt_of, entry_of, loss_of, succeeded,
 };
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::payments::usable_id;
-use crate::ledger::record::state::Invoice;
-use crate::rejection::Rejection;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, usable_id};
 
 /// Returns the own attempt with this key, whether or not it has ended.
 pub(super) fn own_attempt<'a>(

@@ -1,22 +1,17 @@
 //! States the debt of a Begin, or compares it with the recorded one.
 
+use billing_types::addition::Addition;
+use billing_types::rejection::invalid;
+use billing_types::{
+    FencingToken, OwnChargeState, OwnDebt, Owner, Priority, Rejection, Reply, StateDebt, rule,
+};
+
 use super::refusals::{check_own_lease, note_answer_to_begin, refuse_begin};
 use super::request::Begin;
-use crate::addition::Addition;
-use crate::command::StateDebt;
-use crate::debt::Owner;
-use crate::ids::{FencingToken, Priority};
-use crate::ledger::money::debts::state_debt;
+use crate::ledger::money::state_debt;
 use crate::ledger::own_charge::invoice::versions::with_total;
 use crate::ledger::own_charge::state::{check_not_for_workers, own_refusal, own_state};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::debt::submission_of;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::own_charge::{OwnChargeState, OwnDebt};
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
-use crate::rule;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, submission_of};
 
 /// Returns an earlier release's advice for a Begin with another debt, if it differs from today's.
 /// No version corrects a paid invoice in release 7, or any invoice in release 6.

@@ -1,22 +1,23 @@
 //! Records the outcome of an own attempt, and ends the attempt if it has not charged. Opens none.
 
 use billing_leases::{Attempt, Decline};
+use billing_types::addition::Addition;
+use billing_types::limits::{NOT_SENT, RETRY_IN_MS_MIN};
+use billing_types::own_charge::OwnAttempt;
+use billing_types::rejection::invalid;
+use billing_types::{
+    AttemptNumber, AttemptState, AuditEvent, DeclineCode, Detail, Doubt, Evidence, FencingToken,
+    Finality, FinishOwnCharge, GiveBack, IdempotencyKey, OwnOutcome, PaymentStatus, Rejection,
+    Reply, ResolveCharge, RetryInMs, rule,
+};
 
 use super::charged::{own_attempt, record_own_payment, report_of};
 use super::refusals::use_up_request;
-use crate::addition::Addition;
-use crate::audit::AuditEvent;
-use crate::command::{
-    Finality, FinishOwnCharge, GiveBack, OwnOutcome, PaymentStatus, ResolveCharge,
-};
 use crate::digest::{Tag, digest};
-use crate::ids::{
-    AttemptNumber, DeclineCode, Detail, Evidence, FencingToken, IdempotencyKey, RetryInMs,
+use crate::ledger::attempt::{
+    NextAttempt, check_key, keep_wait, own_key, own_look_up_in_ms, record_decline,
 };
-use crate::journal::Doubt;
-use crate::ledger::attempt::attempts::{check_key, own_key, own_look_up_in_ms};
-use crate::ledger::attempt::ends::{NextAttempt, keep_wait, record_decline};
-use crate::ledger::lease::holders::{end_lease_by_command, held_by_other};
+use crate::ledger::lease::{end_lease_by_command, held_by_other};
 use crate::ledger::own_charge::attempt_end::{
     contradict_person, end_by_person, end_own_attempt, next_after_decline,
 };
@@ -24,14 +25,7 @@ use crate::ledger::own_charge::payment::life_cycle::record_status;
 use crate::ledger::own_charge::payment::questions::question_payment;
 use crate::ledger::own_charge::payment::tracked::{entry_of, holds_entry};
 use crate::ledger::own_charge::state::own_reply;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, LastSettlement, Phase};
-use crate::limits::{NOT_SENT, RETRY_IN_MS_MIN};
-use crate::own_charge::OwnAttempt;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::{AttemptState, Reply};
-use crate::rule;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, LastSettlement, Phase};
 
 /// Records the outcome of an own attempt, and ends the sender's lease if that still stands.
 /// Replies with what Begin would answer now. `has_ended`: the sender's function has ended.

@@ -1,18 +1,19 @@
 //! Asks a caller to look an own attempt up, and decides what its answer or a complete export proves.
 
 use billing_leases::{Attempt, Proof};
+use billing_types::limits::LOST_ATTEMPTS_MAX;
+use billing_types::rejection::invalid;
+use billing_types::{
+    AnswerLookUp, AuditEvent, ClusterTime, Detail, FencingToken, LookUpAnswer, LookUpTicket,
+    OwnCaller, OwnChargeState, PaymentStatus, Reference, Rejection, Reply, ResolveByExport,
+    RetryInMs, ReviewReason, WallTime, rule,
+};
 
 use super::charged::own_attempt;
 use super::request::Begin;
-use crate::audit::AuditEvent;
-use crate::command::{AnswerLookUp, LookUpAnswer, OwnCaller, PaymentStatus, ResolveByExport};
 use crate::digest::{Tag, digest};
-use crate::ids::{ClusterTime, Detail, FencingToken, Reference, RetryInMs, WallTime};
-use crate::ledger::attempt::attempts::check_key;
-use crate::ledger::attempt::ends::NextAttempt;
-use crate::ledger::attempt::invoices::put_in_review;
-use crate::ledger::attempt::payments::ReportedAttempt;
-use crate::ledger::lease::holders::held_by_other;
+use crate::ledger::attempt::{NextAttempt, ReportedAttempt, check_key, put_in_review};
+use crate::ledger::lease::held_by_other;
 use crate::ledger::own_charge::attempt_end::{end_by_person, end_own_attempt};
 use crate::ledger::own_charge::payment::life_cycle::record_status;
 use crate::ledger::own_charge::payment::outcome::{id_of, record_attempts_payment};
@@ -21,14 +22,7 @@ use crate::ledger::own_charge::payment::tracked::{
     Report, Source, attempt_of, entry_of, is_unresolved, succeeded,
 };
 use crate::ledger::own_charge::state::{may_continue, own_reply, update_own_review};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::limits::LOST_ATTEMPTS_MAX;
-use crate::own_charge::{LookUpTicket, OwnChargeState};
-use crate::rejection::{Rejection, invalid};
-use crate::reply::{Reply, ReviewReason};
-use crate::rule;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// Lets the attempt whose outcome is missing take the caller's look-up, and its time in flight
 /// if that is longer.

@@ -6,11 +6,11 @@
 //! - `finish.rs` records the holder's outcome, and `charged.rs` its payment.
 //! - `look_up.rs` asks for a look-up, and decides what its answer proves.
 
-pub(crate) mod begin;
+pub(super) mod begin;
 mod charged;
-pub(crate) mod debt;
-pub(crate) mod finish;
-pub(crate) mod look_up;
+pub(super) mod debt;
+pub(super) mod finish;
+pub(super) mod look_up;
 mod refusals;
-pub(crate) mod request;
+pub(super) mod request;
 pub(super) mod unsent;

@@ -1,18 +1,15 @@
 //! Checks the lease of a Begin, and builds its reply. Each Begin counts as a call of the application, so
 //! that a person is told if the refusals last.
 
+use billing_types::addition::Addition;
+use billing_types::own_charge::{BeginRefusal, RefusedBegins};
+use billing_types::rejection::invalid;
+use billing_types::{OwnChargeState, OwnLease, OwnPermission, Rejection, Reply, RequestId, rule};
+
 use super::request::Begin;
-use crate::addition::Addition;
-use crate::command::OwnLease;
-use crate::ids::RequestId;
-use crate::ledger::collection::case::standing_refusals;
+use crate::ledger::collection::standing_refusals;
 use crate::ledger::own_charge::invoice::versions::reply_with;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::own_charge::{BeginRefusal, OwnChargeState, OwnPermission, RefusedBegins};
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
-use crate::rule;
+use crate::ledger::record::{Context, InvoiceHandle};
 
 /// An invoice keeps the time of its last call to within this, so that polling changes no record.
 const CALL_PRECISION_MS: u64 = 3_600_000;

@@ -1,8 +1,9 @@
 //! The request of a Begin as one flat value. The log stores it as one of three nested commands.
 
-use crate::command::{Admission, BeginOwnCharge, OwnCaller, OwnLease, OwnTimes};
-use crate::ids::{AmountMinor, FencingToken, InvoiceId, ProviderId, RequestId};
-use crate::own_charge::OwnDebt;
+use billing_types::{
+    Admission, AmountMinor, BeginOwnCharge, FencingToken, InvoiceId, OwnCaller, OwnDebt, OwnLease,
+    OwnTimes, ProviderId, RequestId,
+};
 
 /// An application asks for the permission to send one request to its provider.
 pub(crate) struct Begin<'a> {

@@ -1,16 +1,12 @@
 //! Lets a Begin send the key of an attempt again that was reported as not sent, or look that key up
 //! first. See `attempt/unsent.rs`.
 
+use billing_types::{AttemptNumber, AttemptState, AuditEvent, FencingToken, Rejection};
+
 use super::request::Begin;
-use crate::audit::AuditEvent;
-use crate::ids::{AttemptNumber, FencingToken};
-use crate::ledger::attempt::unsent::{reopen_unsent, unsent_attempt};
+use crate::ledger::attempt::{reopen_unsent, unsent_attempt};
 use crate::ledger::own_charge::state::{is_key_honoured, is_key_honoured_after};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
-use crate::rejection::Rejection;
-use crate::reply::AttemptState;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Returns the number of the unsent attempt, if this caller can send its key.
 pub(super) fn kept_key(

@@ -3,13 +3,14 @@
 
 use std::borrow::Cow;
 
-use crate::debt::SharedPayment;
-use crate::entry::{Balance, Closing, EntryKind, EntryView, Row};
-use crate::ids::{AmountMinor, InvoiceId, Reference, WallTime};
+use billing_types::debt::SharedPayment;
+use billing_types::entry::{Closing, Row};
+use billing_types::legacy_entry::{Decision, Entry, Question};
+use billing_types::{
+    AmountMinor, Balance, EntryKind, EntryView, InvoiceId, Reference, ReviewReason, WallTime, rule,
+};
+
 use crate::ledger::record::state::Invoice;
-use crate::legacy_entry::{Decision, Entry, Question};
-use crate::reply::ReviewReason;
-use crate::rule;
 
 /// A [`Balance`] with the sums that only the rules need.
 #[derive(Clone, Copy, Default)]

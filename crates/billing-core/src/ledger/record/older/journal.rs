@@ -2,15 +2,11 @@
 //! than the old ones, the journal notes both, and an operator decides.
 
 use billing_account::Account;
+use billing_types::journal::{Fact, FactKind, Posting};
+use billing_types::legacy_entry::{Decision, Entry, Question};
+use billing_types::{AmountMinor, Doubt, EntryDate, EntryKind, InvoiceStatus, RuleChange};
 
-use crate::entry::EntryKind;
-use crate::ids::AmountMinor;
-use crate::journal::{Doubt, EntryDate, Fact, FactKind, Posting};
-use crate::journal_view::RuleChange;
-use crate::ledger::record::state::implied_fact;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::legacy_entry::{Decision, Entry, Question};
-use crate::reply::InvoiceStatus;
+use crate::ledger::record::state::{Invoice, Phase, implied_fact};
 
 fn fact_while(status: InvoiceStatus, kind: FactKind) -> Fact {
     Fact {

@@ -2,17 +2,15 @@
 //!
 //! This file reads those of releases 1 to 3, `balance.rs` computes the sums of release 4, and
 //! `journal.rs` says the same as a journal.
-pub(crate) mod balance;
+
+pub(super) mod balance;
 mod journal;
 
 use billing_leases::{Attempt, Proof};
+use billing_types::legacy_entry::{Decision, Entry, Question};
+use billing_types::{AttemptNumber, EntryKind, Owner, ReviewReason, Stated};
 
 use super::state::{Charge, Invoice, Phase};
-use crate::debt::{Owner, Stated};
-use crate::entry::EntryKind;
-use crate::ids::AttemptNumber;
-use crate::legacy_entry::{Decision, Entry, Question};
-use crate::reply::ReviewReason;
 
 impl Invoice {
     /// Guards each way into both `older/` folders, so that every test proves that a new invoice takes

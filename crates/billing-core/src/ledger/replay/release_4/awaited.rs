@@ -6,22 +6,17 @@
 //! owner and the customer that the debt is expected to have. A [`Question`] is the reason why an
 //! operator must review an entry.
 
+use billing_types::legacy_entry::{Entry, Question};
+use billing_types::rejection::invalid;
+use billing_types::{Awaited, HoldInvoice, RecordEntry, Rejection, Reply, rule};
+
 use super::entries::{record_entry_v4, record_kind_v4};
 use super::follow_ups::{entries_mut_v4, open_gap_v4};
 use super::rebalance::change_money_v4;
-use crate::command::{HoldInvoice, RecordEntry};
-use crate::debt::Awaited;
 use crate::ledger::Ledger;
-use crate::ledger::money::entries::check_entry;
-use crate::ledger::money::older::status::MoneyChangeCauseV4;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
-use crate::ledger::worker::corrections::postpone_invoice;
-use crate::legacy_entry::{Entry, Question};
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
-use crate::rule;
+use crate::ledger::money::{MoneyChangeCauseV4, check_entry};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
+use crate::ledger::worker::postpone_invoice;
 
 /// Records an entry that may arrive before its invoice. If the debt is not stated yet, the
 /// entry waits for it. For example, the customer transfers 30 before the application states 80.

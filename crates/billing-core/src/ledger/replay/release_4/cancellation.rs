@@ -4,8 +4,9 @@
 //! An invoice of 86 is cancelled with 33 paid, and 53 more arrive. If a bank then takes 11 of the
 //! 33 back, 22 are owed, and all 53 are to be refunded. If the merchant wins, 33 are owed again.
 
-use crate::ledger::record::state::Invoice;
-use crate::legacy_entry::{Decision, Entry, KeptPayment};
+use billing_types::legacy_entry::{Decision, Entry, KeptPayment};
+
+use crate::ledger::record::Invoice;
 
 /// Stores which payments make up the kept sum. Runs before each change of money, so it also
 /// serves an invoice that release 3 has cancelled. If more than that sum has come already,

@@ -1,40 +1,32 @@
 //! The commands of releases 3 and 4 that cancel, requeue, request or settle an invoice, where they
 //! touch its money.
 
+use billing_types::legacy_entry::Question;
+use billing_types::limits::REQUEST_DECLINES_MAX;
+use billing_types::order::BeforeCustomer;
+use billing_types::rejection::invalid;
+use billing_types::{
+    AmountMinor, AttemptNumber, AttemptState, AuditEvent, Awaited, CancelDebt, Charged, EntryKind,
+    FencingToken, InvoiceStatus, MarkInvoicePaid, Owner, RecordEntry, Rejection, Reply,
+    RequestCharge, RequeueInvoice, ResolveCharge, RetryInvoice, rule,
+};
+
 use super::awaited::{await_debt_v4, confirm_early_entry_v4};
 use super::debts::{apply_statement_v4, state_debt_v4};
 use super::entries::{
     accept_payments_v4, entry_v4, record_outcome_v4, record_transfer_v4, unstrike_v4,
 };
 use super::rebalance::{cancel_rest_v4, change_money_v4};
-use crate::audit::AuditEvent;
-use crate::command::{
-    CancelDebt, Charged, MarkInvoicePaid, RecordEntry, RequestCharge, RequeueInvoice,
-    ResolveCharge, RetryInvoice,
-};
-use crate::debt::{Awaited, Owner};
-use crate::entry::EntryKind;
-use crate::ids::{AmountMinor, AttemptNumber, FencingToken};
 use crate::ledger::Ledger;
-use crate::ledger::attempt::attempts::look_up_in_ms;
-use crate::ledger::attempt::invoices::{check_not_charged, review_if_unanswered};
-use crate::ledger::attempt::payments::{ReportedAttempt, close_object};
-use crate::ledger::lease::holders::{end_lease_by_command, held_by_other};
-use crate::ledger::money::cancellation::needs_withdrawal;
-use crate::ledger::money::older::status::{
-    MoneyChangeCauseV4, count_disputes_in_question_v4, owe_again_v4,
+use crate::ledger::attempt::{
+    ReportedAttempt, check_not_charged, close_object, look_up_in_ms, review_if_unanswered,
 };
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::{InvoiceHandle, UNCHANGED};
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::ledger::worker::orders::requests::{needs_attempt, place_order};
-use crate::ledger::worker::terms::check_may_charge;
-use crate::legacy_entry::Question;
-use crate::limits::REQUEST_DECLINES_MAX;
-use crate::order::BeforeCustomer;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::{AttemptState, InvoiceStatus, Reply};
-use crate::rule;
+use crate::ledger::lease::{end_lease_by_command, held_by_other};
+use crate::ledger::money::{
+    MoneyChangeCauseV4, count_disputes_in_question_v4, needs_withdrawal, owe_again_v4,
+};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, UNCHANGED};
+use crate::ledger::worker::{check_may_charge, needs_attempt, place_order};
 
 /// Cancels the unpaid rest of an invoice, ends its lease, and asks the workers to cancel a
 /// provider object that can still be paid. A repeat changes nothing. Refused while an attempt

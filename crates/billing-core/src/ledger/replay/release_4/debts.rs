@@ -2,29 +2,24 @@
 //! to create the invoice with its customer, amount and currency, or to replace that version by a
 //! newer one. Each version is a *statement*. See docs/internals/debts.md.
 
+use billing_types::legacy_entry::Question;
+use billing_types::limits::FORMER_PAYERS_MAX;
+use billing_types::rejection::invalid;
+use billing_types::{
+    AmountMinor, AuditEvent, CustomerId, DeclineCode, FormerPayer, Owner, Rejection, Reply,
+    StateDebt, Stated, SubmitInvoice,
+};
+
 use super::awaited::{admit_early_entries_v4, confirm_debt_v4};
 use super::follow_ups::entries_mut_v4;
 use super::rebalance::{change_money_v4, withdraw_outdated_v4};
-use crate::audit::AuditEvent;
-use crate::command::{StateDebt, SubmitInvoice};
-use crate::debt::{FormerPayer, Owner, Stated};
-use crate::ids::{AmountMinor, CustomerId, DeclineCode};
 use crate::ledger::Ledger;
-use crate::ledger::attempt::ends::end_request;
-use crate::ledger::attempt::invoices::{
-    check_not_charged, check_same_bill, close_invoice, store_submission,
+use crate::ledger::attempt::{
+    check_not_charged, check_same_bill, close_invoice, close_object, end_request, store_submission,
 };
-use crate::ledger::attempt::payments::close_object;
-use crate::ledger::lease::holders::held_by_other;
-use crate::ledger::money::debts::{check_no_running_payment, check_owner};
-use crate::ledger::money::older::status::MoneyChangeCauseV4;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::{InvoiceHandle, UNCHANGED};
-use crate::ledger::record::state::{Invoice, Phase, Submission};
-use crate::legacy_entry::Question;
-use crate::limits::FORMER_PAYERS_MAX;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
+use crate::ledger::lease::held_by_other;
+use crate::ledger::money::{MoneyChangeCauseV4, check_no_running_payment, check_owner};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, Submission, UNCHANGED};
 
 /// The decline codes that refuse an amount or a currency. They say nothing about the payment
 /// method.

@@ -1,31 +1,25 @@
 //! Records and strikes the entries of a balance. Money that has moved is always recorded, and an id
 //! that is known changes nothing.
 
+use billing_types::addition::Addition;
+use billing_types::legacy_entry::{Decision, Entry, Question};
+use billing_types::limits::ENTRIES_MAX;
+use billing_types::rejection::invalid;
+use billing_types::{
+    AmountMinor, AttemptNumber, AttemptState, AuditEvent, Bound, Charged, Detail, EntryKind,
+    Evidence, FencingToken, Money, RecordEntry, Reference, Rejection, Reply, ReviewReason,
+    StrikePayment, rule,
+};
+
 use super::follow_ups::{entries_mut_v4, is_above_debt_v4, note_money_in_v4};
 use super::rebalance::{assign_refunds_v4, change_money_v4};
-use crate::addition::Addition;
-use crate::audit::AuditEvent;
-use crate::command::{Charged, RecordEntry, StrikePayment};
-use crate::entry::EntryKind;
-use crate::ids::{AmountMinor, AttemptNumber, Detail, Evidence, FencingToken, Reference};
 use crate::ledger::Ledger;
-use crate::ledger::attempt::invoices::{check_not_charged, put_in_review};
-use crate::ledger::attempt::payments::{
-    ReportedAttempt, attempt_paid_by, is_held_by, strike_charge,
+use crate::ledger::attempt::{
+    ReportedAttempt, attempt_paid_by, check_not_charged, is_held_by, put_in_review, strike_charge,
 };
-use crate::ledger::lease::holders::end_lease_by_command;
-use crate::ledger::money::entries::check_entry;
-use crate::ledger::money::older::status::{MoneyChangeCauseV4, owe_again_v4};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::older::balance::BalanceSums;
-use crate::ledger::record::state::{Charge, Invoice, Phase};
-use crate::legacy_entry::{Decision, Entry, Question};
-use crate::limits::ENTRIES_MAX;
-use crate::money::Money;
-use crate::rejection::{Bound, Rejection, invalid};
-use crate::reply::{AttemptState, Reply, ReviewReason};
-use crate::rule;
+use crate::ledger::lease::end_lease_by_command;
+use crate::ledger::money::{MoneyChangeCauseV4, check_entry, owe_again_v4};
+use crate::ledger::record::{BalanceSums, Charge, Context, Invoice, InvoiceHandle, Phase};
 
 pub(super) fn entry_v4(invoice: &Invoice, id: &Reference) -> Option<Entry> {
     invoice

@@ -1,13 +1,10 @@
 //! The steps that `change_money_v4` takes after each change, for early entries, rows and shares.
 
-use crate::debt::{Awaited, Owner, Sharing};
-use crate::entry::EntryKind;
-use crate::ids::{AmountMinor, Reference};
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
-use crate::legacy_entry::{Entry, Question};
-use crate::rule;
+use billing_types::debt::Sharing;
+use billing_types::legacy_entry::{Entry, Question};
+use billing_types::{AmountMinor, Awaited, EntryKind, Owner, Reference, rule};
+
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Compares the entries that arrived early with the debt that is now stated. Gives an amount to
 /// the entries without one, marks for review the entries that do not fit, and records an

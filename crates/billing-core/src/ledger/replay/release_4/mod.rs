@@ -13,14 +13,12 @@ pub(super) mod entries;
 mod follow_ups;
 mod rebalance;
 pub(super) mod rows;
-pub(crate) mod shares;
+pub(super) mod shares;
 
-use crate::command::{AttemptOutcome, Command, Resolution, StateDebt};
-use crate::debt::Owner;
+use billing_types::{AttemptOutcome, Command, Owner, Rejection, Reply, Resolution, StateDebt};
+
 use crate::ledger::Ledger;
-use crate::ledger::attempt::attempts::check_key;
-use crate::rejection::Rejection;
-use crate::reply::Reply;
+use crate::ledger::attempt::check_key;
 use awaited::hold_v4;
 use commands::{
     cancel_debt_v4, cancel_v4, mark_paid_v4, record_charge_v4, request_charge_v4, requeue_v4,

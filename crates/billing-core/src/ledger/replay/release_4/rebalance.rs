@@ -1,29 +1,23 @@
 //! What follows when the money of an invoice changes: an attempt for the old amount is withdrawn,
 //! its provider object is marked for cancellation, and the balance decides the status.
 
+use billing_types::addition::Addition;
+use billing_types::entry::Closing;
+use billing_types::legacy_entry::{Decision, Entry, Question};
+use billing_types::{
+    AttemptState, AuditEvent, EntryKind, FencingToken, StopReason, WallTime, rule,
+};
+
 use super::cancellation::{follow_kept_disputes_v4, kept_and_disputed_v4, name_kept_payments_v4};
 use super::follow_ups::{
     end_idle_share_questions_v4, entries_mut_v4, is_above_debt_v4, match_early_entries_v4,
     narrow_gap_v4, note_shared_change_v4, question_disputes_of_paid_row_v4,
 };
-use crate::addition::Addition;
-use crate::audit::AuditEvent;
-use crate::debt::StopReason;
-use crate::entry::{Closing, EntryKind};
-use crate::ids::{FencingToken, WallTime};
-use crate::ledger::attempt::ends::end_request;
-use crate::ledger::attempt::invoices::close_invoice;
-use crate::ledger::attempt::payments::close_object;
-use crate::ledger::money::after_attempt::after_attempt;
-use crate::ledger::money::older::status::{
-    MoneyChangeCauseV4, decide_by_balance_v4, give_up_rest_v4, needs_operator_v4,
+use crate::ledger::attempt::{close_invoice, close_object, end_request};
+use crate::ledger::money::{
+    MoneyChangeCauseV4, after_attempt, decide_by_balance_v4, give_up_rest_v4, needs_operator_v4,
 };
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::legacy_entry::{Decision, Entry, Question};
-use crate::reply::AttemptState;
-use crate::rule;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// Gives up the rest. [`StopReason::RowClosed`] also closes the row as a report does.
 pub(super) fn cancel_rest_v4(invoice: &mut Invoice, reason: Option<StopReason>, at: WallTime) {

@@ -5,28 +5,24 @@
 //! another payment, and marks that entry for review with a [`Question`]. A *loss* is a dispute or a
 //! struck payment. A row is *closed* if it owes nothing.
 
+use billing_types::entry::{Closing, Row};
+use billing_types::legacy_entry::{Decision, Entry, Question};
+use billing_types::limits::ENTRIES_MAX;
+use billing_types::rejection::invalid;
+use billing_types::{
+    AuditEvent, EntryKind, FencingToken, Owner, Reference, Rejection, Reply, ReportRow, SourceId,
+    StateDebt, SubmitInvoice, WallTime, rule,
+};
+
 use super::awaited::admit_early_entries_v4;
 use super::debts::{apply_statement_v4, is_untouched_v4};
 use super::follow_ups::{entries_mut_v4, outside_payment_disputed_by_v4};
 use super::rebalance::change_money_v4;
-use crate::audit::AuditEvent;
-use crate::command::{ReportRow, StateDebt, SubmitInvoice};
-use crate::debt::Owner;
-use crate::entry::{Closing, EntryKind, Row};
-use crate::ids::{FencingToken, Reference, SourceId, WallTime};
 use crate::ledger::Ledger;
-use crate::ledger::attempt::invoices::check_same_bill;
-use crate::ledger::money::debts::check_owner;
-use crate::ledger::money::older::status::MoneyChangeCauseV4;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::{InvoiceHandle, UNCHANGED};
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::ledger::worker::rows::remainders::check_source;
-use crate::legacy_entry::{Decision, Entry, Question};
-use crate::limits::ENTRIES_MAX;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
-use crate::rule;
+use crate::ledger::attempt::check_same_bill;
+use crate::ledger::money::{MoneyChangeCauseV4, check_owner};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, UNCHANGED};
+use crate::ledger::worker::check_source;
 
 /// Refuses a report that lists more than [`ENTRIES_MAX`] payments.
 pub(crate) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {

@@ -7,28 +7,25 @@
 //!
 //! In this file, `holder` is the invoice on which a payment is recorded, and not a lease holder.
 
+use billing_types::debt::SharedPayment;
+use billing_types::legacy_entry::Entry;
+use billing_types::limits::{ENTRIES_MAX, LISTED_ASKED_MAX, LISTED_INVOICES_MAX};
+use billing_types::rejection::invalid;
+use billing_types::{
+    AmountMinor, AuditEvent, EntryKind, Evidence, FencingToken, InvoiceId, RecordEntry,
+    RecordMoney, Reference, Rejection, Reply, SplitPayment, rule,
+};
+
 use super::awaited::record_early_v4;
 use super::entries::{
     check_entry_limit_v4, entry_v4, record_entry_v4, record_kind_v4, remove_entry_v4,
 };
 use super::follow_ups::change_sharing_v4;
 use super::rebalance::change_money_v4;
-use crate::audit::AuditEvent;
-use crate::command::{RecordEntry, RecordMoney, SplitPayment};
-use crate::debt::SharedPayment;
-use crate::entry::EntryKind;
-use crate::ids::{AmountMinor, Evidence, FencingToken, InvoiceId, Reference};
 use crate::ledger::Ledger;
-use crate::ledger::money::older::status::MoneyChangeCauseV4;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
-use crate::ledger::tables::listing::SearchKey;
-use crate::legacy_entry::Entry;
-use crate::limits::{ENTRIES_MAX, LISTED_ASKED_MAX, LISTED_INVOICES_MAX};
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
-use crate::rule;
+use crate::ledger::money::MoneyChangeCauseV4;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
+use crate::ledger::tables::SearchKey;
 
 /// The invoice on which a payment is recorded, and the payment's id.
 type RecordedPayment = (InvoiceId, Reference);

@@ -1,24 +1,22 @@
 //! Opens the attempts in which the customer pays in the browser.
 
 use billing_leases::{Attempt, Proof};
+use billing_types::limits::{CUSTOMER_ATTEMPT_MS, CUSTOMER_ATTEMPTS_A_DAY_MAX, DAY_MS};
+use billing_types::order::BeforeCustomer;
+use billing_types::rejection::invalid;
+use billing_types::{
+    AmountMinor, AttemptState, AuditEvent, BeginCharge, ClusterTime, FencingToken,
+    OpenCustomerAttempt, ProviderAccount, Rejection, Reply,
+};
 
-use crate::audit::AuditEvent;
-use crate::command::{BeginCharge, OpenCustomerAttempt, ProviderAccount};
-use crate::ids::{AmountMinor, ClusterTime, FencingToken};
-use crate::ledger::attempt::attempts::add_open_attempt;
-use crate::ledger::lease::holders::held_by_other;
-use crate::ledger::money::debts::check_no_running_payment;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Phase;
+use crate::ledger::attempt::add_open_attempt;
+use crate::ledger::lease::held_by_other;
+use crate::ledger::money::check_no_running_payment;
+use crate::ledger::record::{Context, InvoiceHandle, Phase};
 use crate::ledger::worker::begin::CLOSING_OBJECT_MS;
 use crate::ledger::worker::terms::{
     check_may_charge, check_no_own_charges, check_object_account, check_order_account,
 };
-use crate::limits::{CUSTOMER_ATTEMPT_MS, CUSTOMER_ATTEMPTS_A_DAY_MAX, DAY_MS};
-use crate::order::BeforeCustomer;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::{AttemptState, Reply};
 
 /// Opens an attempt for the amount due in which the customer confirms the payment, or gives the
 /// open one more time. Needs no lease. The invoice is WAITING meanwhile.

@@ -1,13 +1,11 @@
 //! Counts the declines of an order, and finds the wait before the next attempt.
 
+use billing_types::limits::{DEBIT_REPEATS_MAX, METHOD_DECLINES_MAX, RETRY_WAITS_MAX};
+use billing_types::order::MethodDecline;
+use billing_types::{NotCharged, RetryInMs, RetryWaits};
+
 use super::requests::follows_order;
-use crate::command::{NotCharged, RetryWaits};
-use crate::ids::RetryInMs;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
-use crate::limits::{DEBIT_REPEATS_MAX, METHOD_DECLINES_MAX, RETRY_WAITS_MAX};
-use crate::order::MethodDecline;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Stores the decline of the unresolved attempt with the requested payment method, so that a
 /// repeated request gets the decline and no new attempt. Does nothing, and returns false, if

@@ -9,6 +9,6 @@
 //! - `declines.rs` has the retry schedule.
 //! - `customer_attempts.rs` lets the customer pay in the browser.
 
-pub(crate) mod customer_attempts;
+pub(super) mod customer_attempts;
 pub(super) mod declines;
-pub(crate) mod requests;
+pub(super) mod requests;

@@ -1,32 +1,24 @@
 //! Decides when an application's charge request gets an attempt, and answers it after that attempt.
 
 use billing_leases::Attempt;
+use billing_types::extension::InvoiceExtension;
+use billing_types::limits::EARLY_ATTEMPTS_MAX;
+use billing_types::order::{MethodDecline, Order, OrderStage};
+use billing_types::rejection::invalid;
+use billing_types::{
+    AmountMinor, AttemptNumber, AttemptOutcome, AuditEvent, FencingToken, OrderView, Owner,
+    Priority, Rejection, Reply, RequestCharge, RetryInvoice, StateDebt, SubmitInvoice,
+    UNKNOWN_CUSTOMER, UnpaidCause, rule,
+};
 
-use crate::audit::AuditEvent;
-use crate::collection::UnpaidCause;
-use crate::command::{
-    AttemptOutcome, RequestCharge, RetryInvoice, StateDebt, SubmitInvoice, UNKNOWN_CUSTOMER,
+use crate::ledger::attempt::{check_not_charged, check_same_bill, close_object};
+use crate::ledger::collection::{Note, store_note};
+use crate::ledger::lease::held_by_other;
+use crate::ledger::money::{
+    apply_statement, check_no_running_payment, check_owner, retry_invoice, state_debt,
 };
-use crate::debt::Owner;
-use crate::extension::InvoiceExtension;
-use crate::ids::{AmountMinor, AttemptNumber, FencingToken, Priority};
-use crate::ledger::attempt::invoices::{check_not_charged, check_same_bill};
-use crate::ledger::attempt::payments::close_object;
-use crate::ledger::collection::causes::{Note, store_note};
-use crate::ledger::lease::holders::held_by_other;
-use crate::ledger::money::debts::{
-    apply_statement, check_no_running_payment, check_owner, state_debt,
-};
-use crate::ledger::money::requeue::retry_invoice;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::{InvoiceHandle, UNCHANGED};
-use crate::ledger::record::state::{Invoice, Phase};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, UNCHANGED};
 use crate::ledger::worker::terms::{check_may_charge, check_no_own_charges, check_order_account};
-use crate::limits::EARLY_ATTEMPTS_MAX;
-use crate::order::{MethodDecline, Order, OrderStage, OrderView};
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
-use crate::rule;
 
 /// Stores an application's charge request, so that a worker makes one attempt. Creates the
 /// invoice if it is new, and makes the application its owner. Replies "unchanged" if the

@@ -2,13 +2,11 @@
 //! readers use this file. No rule in `apply` does, so it may change without a new release.
 
 use billing_account::{Account, Book, Line, keeps_nothing};
+use billing_types::journal::{Fact, FactKind, Origin};
+use billing_types::{Doubt, EntryKind, rule};
 
-use crate::entry::EntryKind;
-use crate::journal::{Doubt, Fact, FactKind, Origin};
-use crate::ledger::money::additions::takes_totals;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::state::Invoice;
-use crate::rule;
+use crate::ledger::money::takes_totals;
+use crate::ledger::record::{Context, Invoice};
 
 /// Whether a row's remainder is enough to know its debt. It is not once money has gone back or was
 /// taken back, because the remainder does not say whether the table knows of that.

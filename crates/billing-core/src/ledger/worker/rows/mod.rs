@@ -11,7 +11,7 @@
 //!   open.
 //! - `rises.rs` asks about a row that has risen, and `void_rows.rs` about a void row with money.
 
-pub(crate) mod missing_total;
-pub(crate) mod readings;
-pub(crate) mod remainders;
-pub(crate) mod rises;
+pub(super) mod missing_total;
+pub(super) mod readings;
+pub(super) mod remainders;
+pub(super) mod rises;

@@ -5,35 +5,24 @@
 //! would make more owed, it is a *rise*, and waits for an operator.
 
 use billing_account::{Account, standing_facts};
+use billing_types::entry::Row;
+use billing_types::journal::{Fact, FactKind, Origin};
+use billing_types::limits::{DIFFERENCE_AWAITED_MS, ENTRIES_MAX, FACTS_MAX};
+use billing_types::rejection::invalid;
+use billing_types::{
+    AmountMinor, AuditEvent, BooksView, FencingToken, Money, Owner, PaymentLine, Rejection, Reply,
+    ReportReading, RowReading, RowTotal, SourceId, StateDebt, Stated, SubmitInvoice, UnpaidCause,
+    rule,
+};
 
 use super::missing_total::needs_total;
 use super::remainders::{check_room_for_row, check_source, has_payments_query, has_renamed};
-use crate::audit::AuditEvent;
-use crate::books::{BooksView, PaymentLine, RowReading, RowTotal};
-use crate::collection::UnpaidCause;
-use crate::command::{ReportReading, StateDebt, SubmitInvoice};
-use crate::debt::{Owner, Stated};
-use crate::entry::Row;
-use crate::ids::{AmountMinor, FencingToken, SourceId};
-use crate::journal::{Fact, FactKind, Origin};
-use crate::ledger::attempt::ends::withdraw_outdated;
-use crate::ledger::attempt::invoices::{check_same_bill, store_submission};
-use crate::ledger::attempt::payments::close_object;
-use crate::ledger::money::additions::takes_totals;
-use crate::ledger::money::after_attempt::forget_amount_refusals;
-use crate::ledger::money::change::change_money;
-use crate::ledger::money::debts::{apply_statement, check_owner, is_untouched};
-use crate::ledger::money::journal::{append_fact, check_room};
-use crate::ledger::money::requeue::audit_rise;
-use crate::ledger::money::status::MoneyChangeCause;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::{InvoiceHandle, UNCHANGED};
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::limits::{DIFFERENCE_AWAITED_MS, ENTRIES_MAX, FACTS_MAX};
-use crate::money::Money;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
-use crate::rule;
+use crate::ledger::attempt::{check_same_bill, close_object, store_submission, withdraw_outdated};
+use crate::ledger::money::{
+    MoneyChangeCause, append_fact, apply_statement, audit_rise, change_money, check_owner,
+    check_room, forget_amount_refusals, is_untouched, takes_totals,
+};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, UNCHANGED};
 
 /// Creates or corrects the invoice of a row, and stores the reading. Ignores a reading that rests
 /// on another version of the invoice. Refuses an invoice of an application or of another table,

@@ -6,26 +6,21 @@
 //! nothing.
 
 use billing_account::disputed_outside_payment;
+use billing_types::entry::{Closing, Row};
+use billing_types::journal::FactKind;
+use billing_types::limits::{ENTRIES_MAX, FACTS_MAX, FACTS_RESERVED, SOURCES_MAX};
+use billing_types::rejection::invalid;
+use billing_types::{
+    AuditEvent, FencingToken, Owner, Reference, RegisterSource, Rejection, Reply, ReportRow,
+    SourceId, StateDebt, SubmitInvoice, WallTime, rule,
+};
 
-use crate::audit::AuditEvent;
-use crate::command::{RegisterSource, ReportRow, StateDebt, SubmitInvoice};
-use crate::debt::Owner;
-use crate::entry::{Closing, Row};
-use crate::ids::{FencingToken, Reference, SourceId, WallTime};
-use crate::journal::FactKind;
-use crate::ledger::attempt::invoices::check_same_bill;
-use crate::ledger::money::awaited::admit_early_entries;
-use crate::ledger::money::change::change_money;
-use crate::ledger::money::debts::{apply_statement, check_owner, is_untouched};
-use crate::ledger::money::journal::{append_fact, check_facts, check_room, new_fact};
-use crate::ledger::money::status::MoneyChangeCause;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::{InvoiceHandle, UNCHANGED};
-use crate::ledger::record::state::{Invoice, Phase};
-use crate::limits::{ENTRIES_MAX, FACTS_MAX, FACTS_RESERVED, SOURCES_MAX};
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
-use crate::rule;
+use crate::ledger::attempt::check_same_bill;
+use crate::ledger::money::{
+    MoneyChangeCause, admit_early_entries, append_fact, apply_statement, change_money, check_facts,
+    check_owner, check_room, is_untouched, new_fact,
+};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, UNCHANGED};
 
 /// Refuses a report that lists more than [`ENTRIES_MAX`] payments.
 pub(super) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {

@@ -5,26 +5,19 @@
 //! under the same id. So the invoice keeps its sums, and nothing is charged or refunded, until the
 //! rise is accepted or the row is corrected. An unresolved attempt goes on to its end first.
 
+use billing_types::entry::Row;
+use billing_types::journal::{Fact, FactKind, Origin};
+use billing_types::limits::FACTS_MAX;
+use billing_types::rejection::invalid;
+use billing_types::{AmountMinor, AuditEvent, FencingToken, Rejection, Reply, ReportRise, Rise};
+
 use super::readings::accept_reading;
 use super::remainders::{check_bounds, check_source, counted_ids, follows_row};
-use crate::audit::AuditEvent;
-use crate::command::ReportRise;
-use crate::entry::Row;
-use crate::ids::{AmountMinor, FencingToken};
-use crate::journal::{Fact, FactKind, Origin};
-use crate::ledger::attempt::invoices::check_not_charged;
-use crate::ledger::money::after_attempt::forget_amount_refusals;
-use crate::ledger::money::change::change_money;
-use crate::ledger::money::journal::{append_from, check_room};
-use crate::ledger::money::requeue::audit_rise;
-use crate::ledger::money::status::MoneyChangeCause;
-use crate::ledger::record::context::Context;
-use crate::ledger::record::invoice_handle::{InvoiceHandle, UNCHANGED};
-use crate::ledger::record::state::Invoice;
-use crate::limits::FACTS_MAX;
-use crate::rejection::{Rejection, invalid};
-use crate::reply::Reply;
-use crate::row_question::Rise;
+use crate::ledger::attempt::check_not_charged;
+use crate::ledger::money::{
+    MoneyChangeCause, append_from, audit_rise, change_money, check_room, forget_amount_refusals,
+};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle, UNCHANGED};
 
 /// Accepts the rise of a row if the source's limit covers it, and otherwise asks an operator. A
 /// newer rise replaces the one in question. Refuses an invoice that is not this table's, another
