@@ -337,6 +337,11 @@ impl Account {
             .map(|(entry, _)| entry)
     }
 
+    /// Whether it has this question about any entry.
+    pub fn asks(&self, question: Question) -> bool {
+        self.asked(question).next().is_some()
+    }
+
     /// Whether all that is unclear is if the row's amount counts a dispute.
     pub fn questions_only_disputes(&self) -> bool {
         let is_dispute = |id: &Reference| self.book.line(id).is_some_and(Line::is_dispute);

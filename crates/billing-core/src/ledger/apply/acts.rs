@@ -16,7 +16,9 @@ use crate::ledger::operator::{
 };
 use crate::ledger::own_charge::{answer_entry, check_look_up, give_up, reopen};
 use crate::ledger::record::{ActContext, Invoice};
+use crate::ledger::record::{Context, InvoiceHandle};
 use crate::ledger::worker::{accept_repeats, accept_rise, confirm_due, state_total};
+use billing_types::InvoiceId;
 
 impl Ledger {
     /// Runs an operator's action, unless the invoice has changed since the operator has seen it.
@@ -50,9 +52,7 @@ impl Ledger {
                 self.with_invoice_or_new(id, |cx, invoice| resolve_on(cx, invoice, resolve, *date))
             }
             Action::AnswerEntry { entry, answer, .. } => {
-                self.on_invoice(id, &(), |cx, invoice, ()| {
-                    answer_entry(cx, invoice, entry, answer)
-                })
+                self.decide(id, |cx, invoice| answer_entry(cx, invoice, entry, answer))
             }
             Action::Split {
                 split,
@@ -68,52 +68,45 @@ impl Ledger {
             }
             Action::ExplainRefund {
                 refund, was_gift, ..
-            } => self.on_invoice(id, refund, |cx, invoice, refund| {
+            } => self.decide(id, |cx, invoice| {
                 explain_refund(cx, invoice, refund, *was_gift)
             }),
-            Action::AcceptRise { open, .. } => self.on_invoice(id, open, |cx, invoice, open| {
-                accept_rise(cx, invoice, *open)
-            }),
+            Action::AcceptRise { open, .. } => {
+                self.decide(id, |cx, invoice| accept_rise(cx, invoice, *open))
+            }
             Action::ConfirmDue { amount, .. } => {
                 let invoice = self.known_invoice(id)?;
                 let step = self.next_step(invoice, &invoice.account());
-                self.on_invoice(id, amount, |cx, invoice, amount| {
-                    confirm_due(cx, invoice, *amount, step)
-                })
+                self.decide(id, |cx, invoice| confirm_due(cx, invoice, *amount, step))
             }
             Action::StateTotal { total, other, .. } => {
-                self.on_invoice(id, &(), |cx, invoice, ()| {
-                    state_total(cx, invoice, *total, *other)
-                })
+                self.decide(id, |cx, invoice| state_total(cx, invoice, *total, *other))
             }
-            Action::Defer { deferral, .. } => self.on_invoice(id, &(), |cx, invoice, ()| {
-                defer(cx, invoice, deferral.as_ref())
+            Action::Defer { deferral, .. } => {
+                self.decide(id, |cx, invoice| defer(cx, invoice, deferral.as_ref()))
+            }
+            Action::CheckFailedRefunds { .. } => self.decide(id, check_failed_refunds),
+            Action::CheckLookUp { .. } => self.decide(id, check_look_up),
+            Action::CheckLateReturn { .. } => self.decide(id, check_late_return),
+            Action::GiveUp { amount, .. } => {
+                self.decide(id, |cx, invoice| give_up(cx, invoice, *amount))
+            }
+            Action::Reopen { amount, reason, .. } => self.decide(id, |cx, invoice| {
+                reopen(cx, invoice, *amount, reason.clone())
             }),
-            Action::CheckFailedRefunds { .. } => {
-                self.on_invoice(id, &(), |cx, invoice, ()| check_failed_refunds(cx, invoice))
-            }
-            Action::CheckLookUp { .. } => {
-                self.on_invoice(id, &(), |cx, invoice, ()| check_look_up(cx, invoice))
-            }
-            Action::CheckLateReturn { .. } => {
-                self.on_invoice(id, &(), |cx, invoice, ()| check_late_return(cx, invoice))
-            }
-            Action::GiveUp { amount, .. } => self.on_invoice(id, amount, |cx, invoice, amount| {
-                give_up(cx, invoice, *amount)
-            }),
-            Action::Reopen { amount, reason, .. } => {
-                self.on_invoice(id, amount, |cx, invoice, amount| {
-                    reopen(cx, invoice, *amount, reason.clone())
-                })
-            }
             Action::DecideVoidRow { answer, .. } => self.decide_void_row(id, answer),
-            Action::AcceptNewRules { .. } => {
-                self.on_invoice(id, &(), |cx, invoice, ()| accept_new_rules(cx, invoice))
-            }
-            Action::AcceptRepeats { .. } => {
-                self.on_invoice(id, &(), |cx, invoice, ()| accept_repeats(cx, invoice))
-            }
+            Action::AcceptNewRules { .. } => self.decide(id, accept_new_rules),
+            Action::AcceptRepeats { .. } => self.decide(id, accept_repeats),
         }
+    }
+
+    /// Runs `rule` on the invoice of an action, which must exist.
+    fn decide(
+        &mut self,
+        id: &InvoiceId,
+        rule: impl FnOnce(&mut Context, &mut InvoiceHandle) -> Result<Reply, Rejection>,
+    ) -> Result<Reply, Rejection> {
+        self.on_invoice(id, &(), |cx, invoice, ()| rule(cx, invoice))
     }
 
     /// Records a typed entry. If an entry of the same kind with this id was struck or undone, the

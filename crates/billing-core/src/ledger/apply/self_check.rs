@@ -94,9 +94,7 @@ impl Ledger {
 /// unless it is the customer's. Its ended attempts must fit their proofs.
 fn check_attempt(invoice: &Invoice, beginning: &Beginning<'_>) -> Result<(), AttemptViolation> {
     let unresolved = invoice
-        .slot
         .attempts()
-        .iter()
         .filter(|attempt| attempt.is_unresolved())
         .count();
     let attempt = invoice
@@ -105,7 +103,7 @@ fn check_attempt(invoice: &Invoice, beginning: &Beginning<'_>) -> Result<(), Att
         .ok_or(AttemptViolation::NotOneOpenAttempt { unresolved })?;
 
     // A caller that names no amount charges the whole debt.
-    let debt = invoice.submission.as_ref().map(|debt| debt.amount);
+    let debt = invoice.stated_amount();
     let callers_amount = beginning.token.and(beginning.amount.or(debt));
     let amount = invoice.amount_of_attempt(attempt).max(callers_amount);
     let amount_minor = amount.map_or(u64::MAX, AmountMinor::get);

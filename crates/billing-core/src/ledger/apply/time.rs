@@ -3,7 +3,7 @@
 
 use billing_leases::LeaseEnd;
 use billing_types::limits::{TICK_MS_DISTANT, TICK_MS_IDLE, TICK_MS_MIN};
-use billing_types::{AuditEvent, ClusterTime, FencingToken, InvoiceStatus, Rejection, SessionId};
+use billing_types::{AuditEvent, ClusterTime, InvoiceStatus, Rejection, SessionId};
 
 use crate::ledger::Ledger;
 use crate::ledger::attempt::review_if_unanswered;
@@ -52,12 +52,7 @@ fn end_invoice_deadline(cx: &mut Context, invoice: &mut InvoiceHandle) {
             changed.waiting_until = None;
             // No back-off, because the provider has named this time.
             changed.next_try = now;
-            cx.append_audit(
-                AuditEvent::WaitingEnded,
-                Some(&invoice.id),
-                FencingToken::NONE,
-                None,
-            );
+            cx.audit_invoice(&invoice.id, AuditEvent::WaitingEnded);
             review_if_unanswered(cx, invoice);
         }
         InvoiceStatus::InDoubt => review_if_unanswered(cx, invoice),

@@ -11,6 +11,7 @@ use billing_types::{
 };
 
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
+use billing_types::rejection::invalid;
 
 /// The provider of [`Terms::manual`]. A person makes such a charge, so it counts as neither live
 /// nor test mode.
@@ -113,10 +114,7 @@ pub(crate) fn add_open_attempt(
         .change()
         .slot
         .open(&begin.invoice, begin.token, terms, cx.lease_time())?;
-    let submitted = invoice
-        .submission
-        .as_ref()
-        .map(|submission| submission.amount);
+    let submitted = invoice.stated_amount();
     *invoice.attempt_extension().amount = Some(amount).filter(|amount| Some(*amount) != submitted);
     note_mode(&mut cx.extension, &begin.terms);
     let changed = invoice.change();
@@ -246,10 +244,10 @@ pub(crate) fn check_key(
     key: &IdempotencyKey,
 ) -> Result<(), Rejection> {
     if key.invoice != *invoice {
-        return Err(Rejection::InvalidArgument {
-            field: "idempotency_key".into(),
-            bound: "a key of the invoice that the request names".into(),
-        });
+        return Err(invalid(
+            "idempotency_key",
+            "a key of the invoice that the request names",
+        ));
     }
     match &cx.scalars.ledger_id {
         Some(ledger_id) if *ledger_id == key.ledger => Ok(()),
@@ -258,5 +256,14 @@ pub(crate) fn check_key(
             ledger_id: ledger_id.clone(),
         }),
         None => Err(Rejection::NotBootstrapped),
+    }
+}
+
+/// Builds the refusal of a command on an attempt whose key may not be sent any more.
+pub(crate) fn closing(cx: &Context, invoice: &Invoice, attempt: &Attempt) -> Rejection {
+    Rejection::Closing {
+        invoice: invoice.id.clone(),
+        number: attempt.number,
+        look_up_in_ms: look_up_in_ms(cx, attempt),
     }
 }

@@ -3,9 +3,7 @@
 //! An invoice's *phase* is its status without regard to leases and attempts: see [`Phase`].
 
 use billing_types::addition::Addition;
-use billing_types::{
-    AuditEvent, FencingToken, Rejection, Reply, ReviewReason, SubmitInvoice, WallTime,
-};
+use billing_types::{AuditEvent, Rejection, Reply, ReviewReason, SubmitInvoice, WallTime};
 
 use super::payments::close_object;
 use crate::ledger::lease::end_lease_by_command;
@@ -90,7 +88,7 @@ pub(crate) fn store_submission(
             currency,
         },
     };
-    cx.append_audit(what, Some(&submit.invoice), FencingToken::NONE, None);
+    cx.audit_invoice(&submit.invoice, what);
     known.map_or(Reply::Submitted { unchanged: false }, |_| Reply::Corrected)
 }
 
@@ -105,10 +103,7 @@ pub(crate) fn check_not_charged(invoice: &Invoice) -> Result<(), Rejection> {
         });
     }
     if let Some((_, payment)) = invoice.share_question() {
-        return Err(Rejection::ChargeRecorded {
-            invoice: id(),
-            reference: payment.clone(),
-        });
+        return Err(invoice.charge_recorded(payment));
     }
     match (invoice.charges.first(), invoice.phase) {
         (Some(charge), Phase::Paid) => Err(Rejection::AlreadyPaid {
@@ -116,16 +111,9 @@ pub(crate) fn check_not_charged(invoice: &Invoice) -> Result<(), Rejection> {
             reference: charge.reference.clone(),
         }),
         // Other money has paid its row.
-        (None, Phase::Paid) => Err(Rejection::WrongStatus {
-            invoice: id(),
-            status: invoice.status(),
-            wanted: "unpaid".into(),
-        }),
+        (None, Phase::Paid) => Err(invoice.wrong_status("unpaid")),
         (Some(_), Phase::Review(ReviewReason::LostChange)) => Ok(()),
-        (Some(charge), Phase::Review(_)) => Err(Rejection::ChargeRecorded {
-            invoice: id(),
-            reference: charge.reference.clone(),
-        }),
+        (Some(charge), Phase::Review(_)) => Err(invoice.charge_recorded(&charge.reference)),
         (Some(_), Phase::Ready | Phase::Failed | Phase::Cancelled) | (None, _) => Ok(()),
     }
 }
@@ -140,7 +128,7 @@ pub(crate) fn put_in_review(cx: &mut Context, invoice: &mut InvoiceHandle, reaso
         close_object(cx, invoice);
     }
     let what = AuditEvent::PutInReview { reason };
-    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    cx.audit_invoice(&invoice.id, what);
     end_lease_by_command(cx, invoice);
 }
 
@@ -165,7 +153,7 @@ pub(crate) fn close_invoice(
     if matches!(phase, Phase::Paid | Phase::Cancelled) {
         close_object(cx, invoice);
     }
-    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    cx.audit_invoice(&invoice.id, what);
     end_lease_by_command(cx, invoice);
 }
 
@@ -177,4 +165,14 @@ pub(crate) fn review_if_unanswered(cx: &mut Context, invoice: &mut InvoiceHandle
     if free && invoice.review_at().is_some_and(|at| at <= now) {
         put_in_review(cx, invoice, ReviewReason::Unanswered);
     }
+}
+
+/// Makes the invoice open again, and ends its lease.
+pub(crate) fn reopen_invoice(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    close_invoice(
+        cx,
+        invoice,
+        Phase::Ready,
+        AuditEvent::Requeued { reason: None },
+    );
 }

@@ -21,7 +21,7 @@ mod unsent;
 
 pub(super) use attempts::{
     MANUAL, add_open_attempt, allows_mode, check_charges_allowed, check_key, check_not_paused,
-    check_own_charges_allowed, look_up_in_ms, note_mode, open_attempt, open_attempt_view, own_key,
+    check_own_charges_allowed, note_mode, open_attempt, open_attempt_view, own_key,
     own_look_up_in_ms, take_over,
 };
 pub(super) use causes::{cause_of_code, decline_cause};
@@ -40,3 +40,6 @@ pub(super) use unsent::{
     awaits_look_up_to_cancel, is_suspended_for_look_up, note_new_payer, reopen_unsent,
     unsent_attempt, withdraw_unsent,
 };
+
+pub(super) use attempts::closing;
+pub(super) use invoices::reopen_invoice;

@@ -108,7 +108,7 @@ pub(crate) fn pin_amounts(invoice: &mut Invoice, amount: AmountMinor) {
 /// Ends the own attempt whose only payment is about to be struck, also if that payment has
 /// another number.
 fn strike_from_own_attempt(invoice: &mut Invoice, reference: &Reference, evidence: &Evidence) {
-    let Some(attempt) = invoice.slot.attempts().iter().find(|attempt| {
+    let Some(attempt) = invoice.attempts().find(|attempt| {
         attempt.own().is_some() && invoice.payment_of_attempt(attempt.number) == Some(reference)
     }) else {
         return;
@@ -126,7 +126,7 @@ pub(crate) fn return_to_own_attempt(invoice: &mut Invoice, payment: &Reference) 
         attempt.own().is_some()
             && matches!(&attempt.proof, Some(Proof::Struck { reference, .. }) if reference == payment)
     };
-    if let Some(attempt) = invoice.slot.attempts().iter().find(has_lost_it) {
+    if let Some(attempt) = invoice.attempts().find(has_lost_it) {
         invoice.slot.settle(attempt.number, payment);
     }
 }

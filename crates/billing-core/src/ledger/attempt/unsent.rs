@@ -18,9 +18,7 @@ pub(crate) fn unsent_attempt<'a>(cx: &Context, invoice: &'a Invoice) -> Option<&
         return None;
     }
     let newest = invoice
-        .slot
         .attempts()
-        .iter()
         .rfind(|attempt| attempt.own().is_some())?;
     let is_unsent = matches!(newest.proof, Some(Proof::Declined { .. }))
         && (newest.decline.is_none() || newest.has_had_other_holders());
@@ -83,7 +81,7 @@ pub(crate) fn note_new_payer(cx: &Context, invoice: &mut InvoiceHandle) {
 pub(crate) fn is_suspended_for_look_up(invoice: &Invoice) -> bool {
     invoice.phase == Phase::Ready
         && invoice.extension.suspended.is_some()
-        && invoice.slot.attempts().iter().any(Attempt::has_look_up)
+        && invoice.attempts().any(Attempt::has_look_up)
 }
 
 /// Whether its cancellation is recorded, and waits for the application's look-up.

@@ -332,7 +332,7 @@ fn is_refused_for_long(invoice: &Invoice, wall: WallTime) -> bool {
 }
 
 pub(crate) fn attempted_or_due_at(invoice: &Invoice) -> Option<WallTime> {
-    let begun = invoice.slot.attempts().iter().rev().find_map(|attempt| {
+    let begun = invoice.attempts().rev().find_map(|attempt| {
         let valid_for_ms = match attempt.opened_by {
             // An operator opened it to withdraw a payment. Its key was never valid.
             FencingToken::NONE => attempt.terms.as_ref().map(|_| 0)?,

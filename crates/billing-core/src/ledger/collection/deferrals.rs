@@ -49,11 +49,7 @@ fn check_deferral(cx: &Context, invoice: &Invoice, deferral: &Deferral) -> Resul
         return Err(Rejection::NotSubmitted { invoice });
     }
     if invoice.is_settled() {
-        return Err(Rejection::WrongStatus {
-            invoice: invoice.id.clone(),
-            status: invoice.status(),
-            wanted: "unpaid".into(),
-        });
+        return Err(invoice.wrong_status("unpaid"));
     }
     // No time zone is a whole day from UTC.
     let day_in_utc = Day::of(deferral.until);

@@ -6,6 +6,7 @@ use billing_types::order::{Order, OrderStage};
 use billing_types::{AttemptState, AuditEvent, Owner, RetryInMs, ReviewReason, UnpaidCause, rule};
 
 use super::journal::open_journal;
+use crate::ledger::attempt::reopen_invoice;
 use crate::ledger::attempt::{close_invoice, decline_cause, put_in_review};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
@@ -13,11 +14,7 @@ use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 /// of the invoice to an operator.
 pub(crate) fn needs_operator_to_restart(invoice: &Invoice) -> bool {
     // An outside payment has an attempt number, and no terms.
-    let newest = invoice
-        .slot
-        .attempts()
-        .iter()
-        .rfind(|own| own.terms.is_some());
+    let newest = invoice.attempts().rfind(|own| own.terms.is_some());
     if newest.is_some_and(|attempt| matches!(attempt.proof, Some(Proof::Person { .. }))) {
         return true;
     }
@@ -58,12 +55,7 @@ pub(crate) fn forget_amount_refusals(
         && changed.owner() != Some(Owner::Api)
         && !needs_operator_to_restart(changed)
     {
-        close_invoice(
-            cx,
-            invoice,
-            Phase::Ready,
-            AuditEvent::Requeued { reason: None },
-        );
+        reopen_invoice(cx, invoice);
     }
 }
 
@@ -110,11 +102,7 @@ pub(crate) fn reopen_contradicted_attempt(cx: &mut Context, invoice: &mut Invoic
         attempt.state == AttemptState::Cancelled
             && attempt.own().is_some_and(|own| own.is_contradicted)
     };
-    let contradicted = invoice
-        .slot
-        .attempts()
-        .iter()
-        .find(|attempt| is_contradicted(attempt));
+    let contradicted = invoice.attempts().find(|attempt| is_contradicted(attempt));
     let Some(number) = contradicted.map(|attempt| attempt.number) else {
         return;
     };

@@ -17,8 +17,9 @@ use super::journal::{append_fact, follow_journal, open_journal};
 use super::one_sum::adopt_one_sum;
 use super::status::{MoneyChangeCause, decide_status, review_reason, suspend_schedule};
 use super::waivers::{asks_about_cancellation, give_up_with_cancellation};
+use crate::ledger::attempt::closing;
 use crate::ledger::attempt::{
-    awaits_look_up_to_cancel, check_not_charged, close_object, look_up_in_ms, review_if_unanswered,
+    awaits_look_up_to_cancel, check_not_charged, close_object, review_if_unanswered,
     withdraw_unsent,
 };
 use crate::ledger::lease::end_lease_by_command;
@@ -87,7 +88,7 @@ pub(crate) fn cancel_invoice(
     let what = AuditEvent::InvoiceCancelled {
         reason: debt.cancel.reason.clone(),
     };
-    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    cx.audit_invoice(&invoice.id, what);
     invoice.change().set_phase(Phase::Cancelled);
     close_object(cx, invoice);
     end_lease_by_command(cx, invoice);
@@ -137,11 +138,7 @@ pub(crate) fn withdraw_invoice(
         | AttemptState::Settled
         | AttemptState::Declined
         | AttemptState::Cancelled => {
-            return Err(Rejection::Closing {
-                invoice: id.clone(),
-                number,
-                look_up_in_ms: look_up_in_ms(cx, attempt),
-            });
+            return Err(closing(cx, invoice, attempt));
         }
     }
     open_journal(invoice.change());

@@ -3,13 +3,13 @@
 
 use billing_account::{Account, Question};
 use billing_types::addition::Addition;
-use billing_types::journal::{Fact, FactKind, Origin};
+use billing_types::journal::{Fact, FactKind};
 use billing_types::limits::CORRECTION_GRACE_MS;
 use billing_types::{AuditEvent, LostChangeKind, OwnDebt, Rejection, Reply, rule};
 
 use super::after_attempt::{after_attempt, forget_amount_refusals};
 use super::early_entries::match_early_entries;
-use super::journal::{append_fact, append_from, follow_journal, open_journal};
+use super::journal::{append_fact, follow_journal, open_journal};
 use super::one_sum::{adopt_one_sum, lacks_one_sum};
 use super::payers::{answer_payer_questions, asks_about_payer};
 use super::status::{
@@ -17,6 +17,7 @@ use super::status::{
     needs_operator, review_reason,
 };
 use crate::ledger::attempt::{close_invoice, close_object, end_request, withdraw_outdated};
+use crate::ledger::money::append_by_ledger;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// Lets a cancelled invoice need a person if a loss has lowered what it keeps. `account` is that
@@ -120,11 +121,7 @@ pub(crate) fn change_money(
     adopt_one_sum(cx, invoice);
     let was_stopped = is_stopped_by_loss(invoice);
     let asked_about_refund = matches!(invoice.phase, Phase::Review(_))
-        && invoice
-            .account()
-            .asked(Question::RefundPurpose)
-            .next()
-            .is_some();
+        && invoice.account().asks(Question::RefundPurpose);
     let was_waiting = is_in_review_for_lost_change(invoice)
         || (matches!(invoice.phase, Phase::Review(_)) && asks_about_payer(invoice));
     change(cx, invoice);
@@ -135,7 +132,7 @@ pub(crate) fn change_money(
     }
     let mut account = follow_journal(cx, invoice);
     if has_row_returned(invoice, &account) {
-        append_from(cx, Origin::Ledger, invoice, FactKind::RowReturned);
+        append_by_ledger(cx, invoice, FactKind::RowReturned);
         invoice.change().extension.stop_reason = None;
         account = invoice.account();
     }
@@ -144,12 +141,7 @@ pub(crate) fn change_money(
     let is_new_sign = invoice.journal().last().is_some_and(is_sign);
     if (is_new_sign || is_first_statement) && explains_lost_change(invoice, &account) {
         let due = account.balance.due;
-        append_from(
-            cx,
-            Origin::Ledger,
-            invoice,
-            FactKind::LostChangeEnded { due },
-        );
+        append_by_ledger(cx, invoice, FactKind::LostChangeEnded { due });
         account = invoice.account();
     }
     follow_shared_change(cx, invoice, &account);

@@ -235,16 +235,12 @@ fn check_correctable(
         invoice.check_nothing_pending()?;
     }
     // A credit note in question gives up no debt. A job may have lowered 80 to 40 for that 40.
-    let is_credit_asked = account.book.cancellation.is_none()
-        && account.asked(Question::MaybeSubtracted).next().is_some();
+    let is_credit_asked =
+        account.book.cancellation.is_none() && account.asks(Question::MaybeSubtracted);
     let is_cancelled =
         invoice.phase == Phase::Cancelled || (account.is_given_up() && !is_credit_asked);
     if is_cancelled && (debt.owner == Owner::Api || !is_untouched(invoice)) {
-        return Err(Rejection::WrongStatus {
-            invoice: invoice.id.clone(),
-            status: invoice.status(),
-            wanted: "open for a correction".into(),
-        });
+        return Err(invoice.wrong_status("open for a correction"));
     }
     // The holder is about to charge the recorded amount. Begin refuses that for an old version.
     if invoice.is_leased() && !is_running && invoice.next_debt().is_none() {
@@ -288,11 +284,7 @@ fn correct_late(
     }
     // The whole debt answers the question about an open amount, and workers go on.
     let is_answer = invoice.extension.open_amount_at.is_some()
-        && invoice
-            .account()
-            .asked(Question::MaybeSubtracted)
-            .next()
-            .is_some();
+        && invoice.account().asks(Question::MaybeSubtracted);
     let cause = if is_answer {
         MoneyChangeCause::Answer
     } else {
@@ -355,7 +347,7 @@ pub(crate) fn check_owner(invoice: &Invoice, sender: Owner) -> Result<(), Reject
 ///
 /// For example, Ana's debt of 80 goes to Ben, and Ana then pays it in the shop. A worker must
 /// find her payment before it charges Ben.
-fn former_payers_after(
+pub(crate) fn former_payers_after(
     invoice: &Invoice,
     next: &CustomerId,
 ) -> Result<Vec<FormerPayer>, Rejection> {

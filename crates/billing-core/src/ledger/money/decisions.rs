@@ -73,7 +73,7 @@ pub(crate) fn accept_payments(
     account: &Account,
     payment: &Reference,
 ) -> Result<Reply, Rejection> {
-    let is_asked = |question| account.asked(question).next().is_some();
+    let is_asked = |question| account.asks(question);
     if account.question_about(payment) == Some(Question::PaidBeforeCancellation) {
         let payment = payment.clone();
         return append_facts(
@@ -180,7 +180,7 @@ pub(crate) fn explain_refund(
         gift,
         returned,
     };
-    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    cx.audit_invoice(&invoice.id, what);
     let refund = refund.clone();
     let answer = if was_gift && returned > purposes.least.by(line) {
         FactKind::GiftConfirmed { refund, gift }
@@ -200,12 +200,7 @@ pub(crate) fn accept_new_rules(
         return invoice.status_reply();
     }
     check_room(invoice)?;
-    cx.append_audit(
-        AuditEvent::NewRulesAccepted,
-        Some(&invoice.id),
-        FencingToken::NONE,
-        None,
-    );
+    cx.audit_invoice(&invoice.id, AuditEvent::NewRulesAccepted);
     append_facts(
         cx,
         invoice,

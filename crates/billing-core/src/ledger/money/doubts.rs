@@ -3,14 +3,14 @@
 
 use billing_account::{Account, Book, Line};
 use billing_types::addition::Addition;
-use billing_types::journal::{FactKind, Origin};
+use billing_types::journal::FactKind;
 use billing_types::limits::DAY_MS;
 use billing_types::own_payment::ReturnDates;
 use billing_types::{
     AmountMinor, Doubt, EntryKind, Reference, TimeRange, VoidReason, WallTime, rule,
 };
 
-use super::journal::append_from;
+use crate::ledger::money::append_by_ledger;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Whether the entry has no date of its own.
@@ -45,12 +45,7 @@ pub(crate) fn doubt_money_back(cx: &mut Context, invoice: &mut InvoiceHandle, id
         .map(|line| (line, Doubt::MayRepeatNews));
     for (line, doubt) in of_struck.chain(typed) {
         let entry = line.id().clone();
-        append_from(
-            cx,
-            Origin::Ledger,
-            invoice,
-            FactKind::Doubted { entry, doubt },
-        );
+        append_by_ledger(cx, invoice, FactKind::Doubted { entry, doubt });
     }
     if let Some(line) = book
         .line(id)
@@ -143,12 +138,7 @@ pub(crate) fn doubt_unclear_reversal(
     if direction_of(invoice, id).is_none() && !invoice.account().doubts(id) {
         let entry = id.clone();
         let doubt = Doubt::UnclearReversal;
-        append_from(
-            cx,
-            Origin::Ledger,
-            invoice,
-            FactKind::Doubted { entry, doubt },
-        );
+        append_by_ledger(cx, invoice, FactKind::Doubted { entry, doubt });
     }
 }
 

@@ -1,10 +1,11 @@
 //! Compares the entries that have arrived before their invoice with its debt, once that is stated.
 
 use billing_account::{Account, Line};
-use billing_types::journal::{FactKind, Origin, Posting};
+use billing_types::journal::{FactKind, Posting};
 use billing_types::{AmountMinor, Awaited, Doubt, EntryKind, Owner};
 
-use super::journal::{append_from, new_fact, note_money_in};
+use super::journal::{new_fact, note_money_in};
+use crate::ledger::money::append_by_ledger;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Compares the entries that arrived early with the debt that is now stated. Gives an amount to
@@ -16,18 +17,13 @@ pub(super) fn match_early_entries(cx: &mut Context, invoice: &mut InvoiceHandle)
         return;
     };
     if let Some(sized) = size_entry_for_the_rest(cx, invoice) {
-        append_from(cx, Origin::Ledger, invoice, sized);
+        append_by_ledger(cx, invoice, sized);
     }
     let account = invoice.account();
     for line in &account.book.lines {
         let entry = line.id().clone();
         if let Some(doubt) = doubt_about_early(invoice, &account, &awaited, line) {
-            append_from(
-                cx,
-                Origin::Ledger,
-                invoice,
-                FactKind::Doubted { entry, doubt },
-            );
+            append_by_ledger(cx, invoice, FactKind::Doubted { entry, doubt });
         }
         if line.is_from_outside() {
             note_money_in(cx, invoice, line.id());

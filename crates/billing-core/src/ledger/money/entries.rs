@@ -76,10 +76,7 @@ fn doubt_about(
     let as_outcome = keyed.is_some_and(|keyed| keyed.as_outcome);
     let is_outcome = as_outcome || (made_by.is_some() && is_held_by(invoice, keyed));
     let by_object = invoice
-        .slot
-        .attempts()
-        .iter()
-        .rfind(|attempt| attempt.terms.is_some())
+        .newest_begun_attempt()
         .filter(|_| invoice.is_object(&payment.id))
         .map(|attempt| attempt.number);
     let attempt = made_by.or(by_object).or(keyed.map(|keyed| keyed.number));
@@ -212,7 +209,7 @@ pub(crate) fn record_doubted_money_in(
         None => invoice.next_number()?,
     };
     let attempt = invoice.attempt(number);
-    let invoiced = invoice.submission.as_ref().map(|debt| debt.amount);
+    let invoiced = invoice.stated_amount();
     let implied = match (attempt, keyed) {
         (Some(attempt), _) => attempt.extension.amount,
         (None, Some(_)) => None,
@@ -456,7 +453,7 @@ fn record_transfer(
         let is_amount_unknown = owed.rule_change.is_some()
             || owed.rise.is_some()
             || invoice.lacks_total(&owed)
-            || owed.asked(Question::RefundPurpose).next().is_some();
+            || owed.asks(Question::RefundPurpose);
         if (rest_of(&owed) == 0 && !invoice.awaits_debt()) || is_amount_unknown {
             check_not_charged(invoice)?;
             let bound = if is_amount_unknown {

@@ -51,7 +51,7 @@ pub(crate) fn audit_entry(cx: &mut Context, invoice: &Invoice, entry: &Posting) 
         amount: entry.amount.map_or(0, AmountMinor::get),
         currency: entry.currency.or(invoice.currency()),
     };
-    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    cx.audit_invoice(&invoice.id, what);
 }
 
 /// Returns the stored journal. The first call stores what follows from the record's fields, so a rule
@@ -185,6 +185,11 @@ pub(crate) fn append_fact(cx: &Context, invoice: &mut InvoiceHandle, kind: FactK
     append_from(cx, cx.origin, invoice, kind);
 }
 
+/// Like [`append_fact`], for a fact that the ledger has concluded itself.
+pub(crate) fn append_by_ledger(cx: &Context, invoice: &mut InvoiceHandle, kind: FactKind) {
+    append_from(cx, Origin::Ledger, invoice, kind);
+}
+
 /// Like [`append_fact`], with another origin.
 pub(crate) fn append_from(
     cx: &Context,
@@ -251,11 +256,7 @@ pub(super) fn note_money_in(cx: &mut Context, invoice: &Invoice, payment: &Refer
 
 /// Whether the newest attempt was declined for good.
 pub(super) fn is_declined_for_good(invoice: &Invoice) -> bool {
-    let newest = invoice
-        .slot
-        .attempts()
-        .iter()
-        .rfind(|attempt| attempt.terms.is_some());
+    let newest = invoice.newest_begun_attempt();
     let decline = newest.and_then(|attempt| attempt.decline.as_ref());
     decline.is_some_and(|decline| !decline.retryable && invoice.retries > 0)
 }

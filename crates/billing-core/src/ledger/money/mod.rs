@@ -91,3 +91,7 @@ pub(super) use unrecorded::{
     check_news_recorded, has_money_back_of, kind_of_money_back, open_unrecorded_news,
 };
 pub(super) use waivers::waiver;
+
+pub(super) use debts::former_payers_after;
+
+pub(super) use journal::append_by_ledger;

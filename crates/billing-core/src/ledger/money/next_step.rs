@@ -33,8 +33,7 @@ pub(crate) fn step_outside_review(account: &Account) -> Option<InvoiceNextStep> 
 pub(crate) fn step_about_entry(account: &Account) -> Option<InvoiceNextStep> {
     // There is no sum to keep or refund before a dispute is decided, or a refund explained.
     let lacks_sum = account.awaits_dispute()
-        || (account.balance.to_refund == 0
-            && account.asked(Question::RefundPurpose).next().is_some());
+        || (account.balance.to_refund == 0 && account.asks(Question::RefundPurpose));
     let asked = account.questions.iter().filter_map(|(id, question)| {
         let is_moot = *question == Question::PaidBeforeCancellation && lacks_sum;
         Some((account.book.line(id).filter(|_| !is_moot)?, *question))

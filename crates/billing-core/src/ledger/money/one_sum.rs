@@ -5,9 +5,10 @@ use billing_types::EntryKind;
 use billing_types::addition::Addition;
 use billing_types::journal::{Fact, FactKind, Origin};
 
-use super::journal::{append_from, new_fact, open_journal};
+use super::journal::{new_fact, open_journal};
 use super::older::one_sum::{count_accepted_version, count_waiting_total};
 use super::waivers::{add_waiver, explain_refunds};
+use crate::ledger::money::append_by_ledger;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 pub(super) fn lacks_one_sum(cx: &Context, invoice: &Invoice) -> bool {
@@ -43,7 +44,7 @@ pub(super) fn adopt_one_sum(cx: &mut Context, invoice: &mut InvoiceHandle) {
             due: permitted,
             to_refund: old.balance.to_refund,
         };
-        append_from(cx, Origin::Ledger, invoice, changed);
+        append_by_ledger(cx, invoice, changed);
     }
 }
 

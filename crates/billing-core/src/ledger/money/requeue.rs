@@ -5,8 +5,8 @@ use billing_types::journal::FactKind;
 use billing_types::order::BeforeCustomer;
 use billing_types::rejection::invalid;
 use billing_types::{
-    AmountMinor, AuditEvent, ClusterTime, FencingToken, Owner, Rejection, Reply, RequeueInvoice,
-    RetryInvoice, Rise, StopReason, rule,
+    AmountMinor, AuditEvent, ClusterTime, Owner, Rejection, Reply, RequeueInvoice, RetryInvoice,
+    Rise, StopReason, rule,
 };
 
 use super::change::append_facts;
@@ -63,7 +63,7 @@ pub(crate) fn requeue_invoice(
         reason: requeue.reason.clone(),
     };
     if is_about_disputes && (is_settled || invoice.has_closed_row()) {
-        cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        cx.audit_invoice(&invoice.id, what);
         return append_facts(cx, invoice, MoneyChangeCause::Answer, answers);
     }
     if is_settled || (is_unclear && invoice.phase != Phase::Cancelled) {
@@ -76,7 +76,7 @@ pub(crate) fn requeue_invoice(
         };
         return Err(invalid("invoice_id", bound));
     }
-    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    cx.audit_invoice(&invoice.id, what);
     if let Some(rise) = rise {
         audit_rise(cx, invoice, rise.open, false);
     }
@@ -125,11 +125,7 @@ fn check_requeue(
     match invoice.phase {
         _ if invoice.submission.is_none() => Err(Rejection::NotSubmitted { invoice: id }),
         Phase::Failed | Phase::Cancelled | Phase::Review(_) => Ok(()),
-        Phase::Ready | Phase::Paid => Err(Rejection::WrongStatus {
-            invoice: id,
-            status: invoice.status(),
-            wanted: "FAILED, CANCELLED or REVIEW".into(),
-        }),
+        Phase::Ready | Phase::Paid => Err(invoice.wrong_status("FAILED, CANCELLED or REVIEW")),
     }
 }
 
@@ -164,7 +160,7 @@ fn restart_collection(invoice: &mut Invoice, now: ClusterTime) {
 
 pub(crate) fn audit_rise(cx: &mut Context, invoice: &Invoice, open: AmountMinor, by_limit: bool) {
     let what = AuditEvent::RiseAccepted { open, by_limit };
-    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    cx.audit_invoice(&invoice.id, what);
 }
 
 /// Returns the rise that a requeue accepts. A requeue names no amount, so the operator must have
@@ -209,11 +205,7 @@ pub(crate) fn retry_invoice(
         }
         Phase::Paid | Phase::Review(_) | Phase::Cancelled => {
             check_not_charged(invoice)?;
-            return Err(Rejection::WrongStatus {
-                invoice: id.clone(),
-                status: invoice.status(),
-                wanted: "PENDING, IN_DOUBT, WAITING or FAILED".into(),
-            });
+            return Err(invoice.wrong_status("PENDING, IN_DOUBT, WAITING or FAILED"));
         }
     }
     if invoice.has_customer_attempt() && retry.only_waiting {
@@ -240,7 +232,7 @@ pub(crate) fn retry_invoice(
         let what = AuditEvent::RetriedNow {
             reason: retry.reason.clone(),
         };
-        cx.append_audit(what, Some(id), FencingToken::NONE, None);
+        cx.audit_invoice(id, what);
         review_if_unanswered(cx, invoice);
     }
     invoice.status_reply()

@@ -5,9 +5,8 @@ use billing_types::addition::Addition;
 use billing_types::journal::{Fact, FactKind, Origin, Posting};
 use billing_types::rejection::invalid;
 use billing_types::{
-    AmountMinor, AuditEvent, Detail, DisputeStage, Doubt, EntryKind, Evidence, FencingToken,
-    InvoiceStatus, Money, PaymentNews, RecordEntry, Reference, Rejection, Reply, ReportOnPayment,
-    VoidReason,
+    AmountMinor, AuditEvent, Detail, DisputeStage, Doubt, EntryKind, Evidence, InvoiceStatus,
+    Money, PaymentNews, RecordEntry, Reference, Rejection, Reply, ReportOnPayment, VoidReason,
 };
 
 use super::change::change_money;
@@ -214,7 +213,7 @@ pub(crate) fn reverse(
         }
         if is_won {
             let what = AuditEvent::DisputeWon { id: id.clone() };
-            cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+            cx.audit_invoice(&invoice.id, what);
         }
     });
     if matches!(report.news, PaymentNews::RefundFailed { .. }) && void.is_none() {
@@ -239,7 +238,7 @@ pub(super) fn audit_void(
             reference,
             evidence,
         };
-        cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        cx.audit_invoice(&invoice.id, what);
     }
 }
 

@@ -2,16 +2,18 @@
 
 use billing_account::{Account, Question};
 use billing_types::debt::ROW_CLOSED;
-use billing_types::journal::{FactKind, Origin};
+use billing_types::journal::FactKind;
 use billing_types::order::{OrderStage, SuspendedSchedule};
 use billing_types::{AuditEvent, Evidence, ReviewReason, UnpaidCause, rule};
 
 use super::additions::count_excess_alarm;
-use super::journal::{append_from, is_declined_for_good, new_fact, raise_alarm};
+use super::journal::{is_declined_for_good, new_fact, raise_alarm};
 use super::older::status::{MoneyChangeCauseV4, decide_by_balance_v4};
+use crate::ledger::attempt::reopen_invoice;
 use crate::ledger::attempt::{
     close_invoice, is_suspended_for_look_up, put_in_review, review_if_unanswered, withdraw_unsent,
 };
+use crate::ledger::money::append_by_ledger;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// The cause of a change in an invoice's money.
@@ -81,21 +83,11 @@ pub(super) fn decide_status(
     if let Some(reason) = review {
         review_money(cx, invoice, account, reason, cause);
     } else if invoice.awaits_debt() && !is_cancelled {
-        move_to(
-            cx,
-            invoice,
-            Phase::Ready,
-            AuditEvent::Requeued { reason: None },
-        );
+        move_to_ready(cx, invoice);
     } else if is_due && !invoice.awaits_debt() {
         decide_collection(cx, invoice, account, cause);
     } else if withdraw_unsent(cx, invoice).is_some() {
-        move_to(
-            cx,
-            invoice,
-            Phase::Ready,
-            AuditEvent::Requeued { reason: None },
-        );
+        move_to_ready(cx, invoice);
     } else if account.is_paid() {
         if invoice.extension.rise.is_some() {
             invoice.change().extension.rise = None;
@@ -114,12 +106,7 @@ fn await_attempt(cx: &mut Context, invoice: &mut InvoiceHandle, needs_review: bo
         if matches!(invoice.phase, Phase::Review(_)) && !invoice.is_cancelled() {
             invoice.change().extension.suspended = None;
         }
-        move_to(
-            cx,
-            invoice,
-            Phase::Ready,
-            AuditEvent::Requeued { reason: None },
-        );
+        move_to_ready(cx, invoice);
     }
     review_if_unanswered(cx, invoice);
 }
@@ -150,12 +137,7 @@ fn decide_collection(
     };
     // No worker charges a row that says it is paid, or an invoice that had failed.
     if goes_on && !invoice.has_closed_row() && !had_failed(invoice) {
-        move_to(
-            cx,
-            invoice,
-            Phase::Ready,
-            AuditEvent::Requeued { reason: None },
-        );
+        move_to_ready(cx, invoice);
     } else {
         move_to(cx, invoice, Phase::Failed, AuditEvent::Failed);
     }
@@ -172,7 +154,7 @@ fn close_as_cancelled(cx: &mut Context, invoice: &mut InvoiceHandle, account: &A
         let cancelled = FactKind::Cancelled { by_row };
         let after = invoice.account_after([new_fact(cx, invoice, cancelled.clone())]);
         if after.review_reason().is_none() {
-            append_from(cx, Origin::Ledger, invoice, cancelled);
+            append_by_ledger(cx, invoice, cancelled);
         }
     }
     let reason = Evidence::new(ROW_CLOSED)
@@ -184,6 +166,12 @@ fn close_as_cancelled(cx: &mut Context, invoice: &mut InvoiceHandle, account: &A
         Phase::Cancelled,
         AuditEvent::InvoiceCancelled { reason },
     );
+}
+
+fn move_to_ready(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    if invoice.phase != Phase::Ready {
+        reopen_invoice(cx, invoice);
+    }
 }
 
 fn move_to(cx: &mut Context, invoice: &mut InvoiceHandle, phase: Phase, what: AuditEvent) {

@@ -2,7 +2,7 @@
 //! compares no ids itself, because it reads no archive.
 
 use billing_types::addition::Addition;
-use billing_types::{AuditEvent, Evidence, FencingToken, Reference, Reply};
+use billing_types::{AuditEvent, Evidence, Reference, Reply};
 
 use crate::ledger::record::{Context, Invoice};
 use crate::payment_check::UncheckedPayments;
@@ -42,7 +42,7 @@ pub(super) fn audit_named_payment(cx: &mut Context, invoice: &Invoice, entry: &R
             currency: charge.currency.or(invoice.currency()),
             reason: Evidence::new(&format!("the provider's id is {named}")).ok(),
         };
-        cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        cx.audit_invoice(&invoice.id, what);
         note_unchecked_payment(cx, invoice);
     }
 }

@@ -8,9 +8,8 @@ use billing_account::{Account, Line};
 use billing_types::journal::{Fact, FactKind, Origin};
 use billing_types::rejection::invalid;
 use billing_types::{
-    ActionKind, AmountMinor, AuditEvent, CorrectEntry, EntryDate, EntryKind, Evidence,
-    FencingToken, Reference, Rejection, Reply, StrikePayment, UndoAction, UndoWarning,
-    UndoableAction,
+    ActionKind, AmountMinor, AuditEvent, CorrectEntry, EntryDate, EntryKind, Evidence, Reference,
+    Rejection, Reply, StrikePayment, UndoAction, UndoWarning, UndoableAction,
 };
 
 use super::additions::corrects_guessed_amounts;
@@ -168,7 +167,7 @@ pub(crate) fn audit_correction(
         currency: invoice.currency(),
         reason,
     };
-    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    cx.audit_invoice(&invoice.id, what);
 }
 
 /// Takes one of the invoice's undoable actions back. A repeat changes nothing.
@@ -228,7 +227,7 @@ pub(crate) fn undo_action(
         entry: action.entry.clone(),
         reason: undo.reason.clone(),
     };
-    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    cx.audit_invoice(&invoice.id, what);
     cx.evidence = undo
         .reason
         .clone()
@@ -278,7 +277,7 @@ fn disown_payment(
             payment: strike.reference.clone(),
             evidence: strike.evidence.clone(),
         };
-        cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        cx.audit_invoice(&invoice.id, what);
     });
     Ok(())
 }

@@ -6,7 +6,8 @@ use billing_account::{Account, Line, Returned};
 use billing_types::Reference;
 use billing_types::journal::{Fact, FactKind, Origin, Waiver};
 
-use super::journal::{append_from, new_fact, open_journal};
+use super::journal::{new_fact, open_journal};
+use crate::ledger::money::append_by_ledger;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Records what the invoice's cancellation gives up: all that is open.
@@ -18,7 +19,7 @@ pub(super) fn give_up_with_cancellation(cx: &mut Context, invoice: &mut InvoiceH
         let unclear = account.purposes.most.total() - account.purposes.least.total();
         let open = account.sums.uncollected() + account.balance.gap;
         let amount = open.saturating_sub(unclear).cast_signed();
-        append_from(cx, Origin::Ledger, invoice, waiver(&account, amount, None));
+        append_by_ledger(cx, invoice, waiver(&account, amount, None));
     }
 }
 
@@ -70,12 +71,7 @@ pub(super) fn explain_refunds(
     for line in account.book.refunds().filter(lacks_answer) {
         let refund = line.id().clone();
         let returned = by.by(line);
-        append_from(
-            cx,
-            Origin::Ledger,
-            invoice,
-            FactKind::RefundExplained { refund, returned },
-        );
+        append_by_ledger(cx, invoice, FactKind::RefundExplained { refund, returned });
     }
 }
 

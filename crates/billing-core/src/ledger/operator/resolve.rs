@@ -12,9 +12,10 @@ use billing_types::{
 use crate::ledger::attempt::{ReportedAttempt, check_key, close_invoice, waits_for_object};
 use crate::ledger::collection::asks_about_version;
 use crate::ledger::lease::held_by_other;
+use crate::ledger::money::append_by_ledger;
 use crate::ledger::money::{
-    accept_other_customer, accept_payments, after_attempt, append_from, check_room,
-    confirm_early_entry, decide_by_balance, record_outcome, resolve_struck,
+    accept_other_customer, accept_payments, after_attempt, check_room, confirm_early_entry,
+    decide_by_balance, record_outcome, resolve_struck,
 };
 use crate::ledger::own_charge::{
     answer_entry, confirm_own_payment, entry_of, replace_date, resolve_own_charged,
@@ -80,7 +81,7 @@ fn resolve_charged(
                 if asked_about_version && account.question_about(id).is_none() {
                     // That answer says nothing about the sum, and nor does its repeat.
                     let entry = id.clone();
-                    append_from(cx, Origin::Ledger, invoice, FactKind::Confirmed { entry });
+                    append_by_ledger(cx, invoice, FactKind::Confirmed { entry });
                 } else if line.is_received() {
                     confirm_own_payment(cx, invoice, &account, line)?;
                 }

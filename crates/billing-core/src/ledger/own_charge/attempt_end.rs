@@ -8,7 +8,8 @@ use billing_types::{
     RetryInMs, ReviewReason,
 };
 
-use crate::ledger::attempt::{NextAttempt, close_invoice};
+use crate::ledger::attempt::NextAttempt;
+use crate::ledger::attempt::reopen_invoice;
 use crate::ledger::money::{end_without_charge, reopen_contradicted_attempt};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, backoff_ms};
 
@@ -60,12 +61,7 @@ pub(super) fn end_own_attempt(
     next: NextAttempt,
 ) {
     if invoice.phase == Phase::Review(ReviewReason::Unanswered) {
-        close_invoice(
-            cx,
-            invoice,
-            Phase::Ready,
-            AuditEvent::Requeued { reason: None },
-        );
+        reopen_invoice(cx, invoice);
     }
     if invoice
         .unresolved_attempt()

@@ -3,13 +3,13 @@
 use billing_leases::Attempt;
 use billing_types::rejection::invalid;
 use billing_types::{
-    AttemptState, AuditEvent, FencingToken, OwnChargeState, Owner, Rejection, Reply, ReviewReason,
-    StopReason,
+    AttemptState, FencingToken, OwnChargeState, Owner, Rejection, Reply, ReviewReason, StopReason,
 };
 
 use super::invoice::versions::{follow_version, reply_with};
+use crate::ledger::attempt::reopen_invoice;
 use crate::ledger::attempt::{
-    check_own_charges_allowed, close_invoice, own_key, own_look_up_in_ms, review_if_unanswered,
+    check_own_charges_allowed, own_key, own_look_up_in_ms, review_if_unanswered,
 };
 use crate::ledger::collection::own_due_at;
 use crate::ledger::lease::lease_view;
@@ -43,12 +43,7 @@ pub(super) fn update_own_review(cx: &mut Context, invoice: &mut InvoiceHandle) {
     if invoice.phase == Phase::Review(ReviewReason::Unanswered)
         && invoice.unresolved_attempt().is_some_and(is_awaited)
     {
-        close_invoice(
-            cx,
-            invoice,
-            Phase::Ready,
-            AuditEvent::Requeued { reason: None },
-        );
+        reopen_invoice(cx, invoice);
     }
     review_if_unanswered(cx, invoice);
 }

@@ -12,7 +12,6 @@ use crate::ledger::money::{
     takes_totals,
 };
 use crate::ledger::record::{Invoice, Phase};
-use crate::ledger::sharing::offers_of;
 use crate::ledger::worker::{hides_excess, needs_total};
 
 /// Returns the next step of [`money_view`].
@@ -83,7 +82,7 @@ impl Ledger {
     }
 
     fn step_about_shares(&self, invoice: &Invoice, account: &Account) -> Option<InvoiceNextStep> {
-        for offer in offers_of(invoice) {
+        for offer in invoice.offers() {
             if let Some(other) = self.invoices_awaiting_split(invoice, &offer.id).next() {
                 let lacking = other.account().sums.lacking();
                 return Some(InvoiceNextStep {
@@ -136,7 +135,7 @@ impl Ledger {
             ) => hides_excess(&self.cx, account),
             // The answer about a closed row is a confirmation, which a refund in question prevents.
             Some(NextStepKind::ListPayment) => {
-                let is_refund_unclear = account.asked(Question::RefundPurpose).next().is_some();
+                let is_refund_unclear = account.asks(Question::RefundPurpose);
                 // No table lists a payment that has gone back in full.
                 let is_refunded = step
                     .iter()

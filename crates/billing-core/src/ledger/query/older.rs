@@ -6,7 +6,6 @@ use billing_types::{InvoiceId, InvoiceNextStep, NextStepKind, Reference, StopRea
 
 use crate::ledger::Ledger;
 use crate::ledger::record::{Invoice, Phase};
-use crate::ledger::replay::invoices_awaiting_split_v4;
 
 /// Returns what a person must do next about the invoice, or None if it needs no decision.
 /// Outside REVIEW, that is only to state a missing debt, or to record the entries that explain
@@ -40,8 +39,8 @@ pub(super) fn next_step_v4(ledger: &Ledger, invoice: &Invoice) -> Option<Invoice
     if invoice.unresolved_attempt().is_some() {
         return step(NextStepKind::ResolveAttempt, None, 0, None);
     }
-    for offer in invoice.offers_v4() {
-        if let Some(other) = invoices_awaiting_split_v4(ledger, invoice, &offer.id).next() {
+    for offer in invoice.offers() {
+        if let Some(other) = ledger.invoices_awaiting_split(invoice, &offer.id).next() {
             let lacking = other.sums_v4().lacking();
             return step(
                 NextStepKind::SplitPayment,
@@ -62,7 +61,7 @@ pub(super) fn next_step_v4(ledger: &Ledger, invoice: &Invoice) -> Option<Invoice
         );
     }
     let is_void =
-        invoice.has_closed_row_v4() && invoice.closing_v4().is_some_and(|closing| closing.is_void);
+        invoice.has_closed_row() && invoice.closing_v4().is_some_and(|closing| closing.is_void);
     let to_refund = sums.balance.to_refund;
     let asked = entries
         .iter()

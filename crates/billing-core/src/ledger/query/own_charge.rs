@@ -86,8 +86,8 @@ impl Ledger {
         let was_unknown = |attempt: &Attempt| attempt.own().is_some_and(|own| own.was_unknown);
         // An invoice without a card is never sent, so it would use up each probe too.
         let cause = invoice.extension.unpaid.map(|unpaid| unpaid.cause);
-        let is_troubled = cause == Some(UnpaidCause::Temporary)
-            || invoice.slot.attempts().iter().any(was_unknown);
+        let is_troubled =
+            cause == Some(UnpaidCause::Temporary) || invoice.attempts().any(was_unknown);
         Some(if is_troubled {
             Candidate::Troubled
         } else {

@@ -73,11 +73,7 @@ impl InvoiceFilter {
             .as_ref()
             .map(|submission| &submission.customer);
         let mut references = invoice.charges.iter().map(|charge| &charge.reference);
-        let terms = invoice
-            .slot
-            .attempts()
-            .iter()
-            .flat_map(|attempt| &attempt.terms);
+        let terms = invoice.attempts().flat_map(|attempt| &attempt.terms);
         let mut providers = terms.map(|terms| &terms.provider);
         !invoice.is_hidden()
             && (!self.unpaid || !invoice.is_settled())
@@ -178,11 +174,7 @@ impl Ledger {
                 account: object.account.clone(),
                 live: object.live,
             };
-            let last = invoice
-                .slot
-                .attempts()
-                .iter()
-                .rfind(|attempt| attempt.terms.is_some());
+            let last = invoice.newest_begun_attempt();
             let key = IdempotencyKey {
                 ledger: self.cx.scalars.ledger_id.clone()?,
                 number: last.or(invoice.slot.attempts().last())?.number,
@@ -535,9 +527,7 @@ impl Ledger {
             Phase::Ready | Phase::Paid | Phase::Failed | Phase::Cancelled => None,
         };
         let declined = invoice
-            .slot
             .attempts()
-            .iter()
             .rev()
             .find_map(|attempt| attempt.decline.as_ref());
         let references = invoice.charges.iter().map(|charge| &charge.reference);

@@ -9,6 +9,24 @@ use billing_types::{
 use super::state::{Invoice, ProviderObject};
 
 impl Invoice {
+    /// Returns the attempts, the oldest first.
+    pub(crate) fn attempts(&self) -> std::slice::Iter<'_, Attempt> {
+        self.slot.attempts().iter()
+    }
+
+    /// Returns the newest attempt that a client has begun. An outside payment has a number, and no terms.
+    pub(crate) fn newest_begun_attempt(&self) -> Option<&Attempt> {
+        self.attempts().rfind(|attempt| attempt.terms.is_some())
+    }
+
+    /// Builds the refusal of a command that this recorded payment rules out.
+    pub(crate) fn charge_recorded(&self, payment: &Reference) -> Rejection {
+        Rejection::ChargeRecorded {
+            invoice: self.id.clone(),
+            reference: payment.clone(),
+        }
+    }
+
     /// Returns the number of the invoice's next attempt. Refuses if the numbers are used up.
     pub(crate) fn next_number(&self) -> Result<AttemptNumber, Rejection> {
         self.slot.next_number(&self.id)
@@ -20,7 +38,7 @@ impl Invoice {
     }
 
     pub(crate) fn amount_of_attempt(&self, attempt: &Attempt) -> Option<AmountMinor> {
-        let invoiced = self.submission.as_ref().map(|submission| submission.amount);
+        let invoiced = self.stated_amount();
         attempt.extension.amount.or(invoiced)
     }
 

@@ -212,6 +212,11 @@ pub(crate) struct ActContext {
 }
 
 impl Context {
+    /// Appends an audit record about an invoice, and about no lease or attempt of it.
+    pub(crate) fn audit_invoice(&mut self, id: &InvoiceId, what: AuditEvent) {
+        self.append_audit(what, Some(id), FencingToken::NONE, None);
+    }
+
     /// Appends an audit record that is not about an invoice.
     pub(crate) fn append_ledger_audit(&mut self, what: AuditEvent) {
         self.append_audit(what, None, FencingToken::NONE, None);
@@ -221,12 +226,7 @@ impl Context {
     /// case.
     pub(crate) fn audit_decision(&mut self, id: &InvoiceId, words: &str) {
         let reason = Detail::stored(words);
-        self.append_audit(
-            AuditEvent::Postponed { reason },
-            Some(id),
-            FencingToken::NONE,
-            None,
-        );
+        self.audit_invoice(id, AuditEvent::Postponed { reason });
     }
 
     /// Appends one audit record. Its actor is the sender of the current command.

@@ -6,8 +6,24 @@ use billing_types::{
 
 use super::invoice_handle::InvoiceHandle;
 use super::state::{Invoice, Phase};
+use billing_types::AmountMinor;
+use billing_types::Rejection;
 
 impl Invoice {
+    /// Returns the amount of the newest statement, or None if the invoice was never submitted.
+    pub(crate) fn stated_amount(&self) -> Option<AmountMinor> {
+        Some(self.submission.as_ref()?.amount)
+    }
+
+    /// Builds the refusal of a command that needs the status `wanted`.
+    pub(crate) fn wrong_status(&self, wanted: &'static str) -> Rejection {
+        Rejection::WrongStatus {
+            invoice: self.id.clone(),
+            status: self.status(),
+            wanted: wanted.into(),
+        }
+    }
+
     /// Whether it has a debt that is neither PAID nor CANCELLED.
     pub(crate) fn is_open_debt(&self) -> bool {
         self.submission.is_some() && !self.is_settled()

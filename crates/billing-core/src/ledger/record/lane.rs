@@ -31,9 +31,7 @@ impl Invoice {
             }
             (None, None) => 0,
         };
-        let is_part = self.has_balance()
-            && self.amount_to_charge()
-                != self.submission.as_ref().map(|submission| submission.amount);
+        let is_part = self.has_balance() && self.amount_to_charge() != self.stated_amount();
         Lane {
             source: Lane::of_source(self.extension.row.as_ref().map(|row| &row.source)),
             account,

@@ -65,11 +65,7 @@ impl Invoice {
         let Some(order) = self.extension.order.as_deref() else {
             return false;
         };
-        let ended = self
-            .slot
-            .attempts()
-            .iter()
-            .rfind(|attempt| !attempt.is_unresolved());
+        let ended = self.attempts().rfind(|attempt| !attempt.is_unresolved());
         // A later postponement has set another time. The cause is then that postponement's, and
         // the request may be days old.
         let was_held_up = |decline: &MethodDecline| {

@@ -32,9 +32,7 @@ impl Invoice {
     /// with a derived id, or a person has joined two ids.
     pub(crate) fn recorded_id_of(&self, named: &Reference) -> Option<&Reference> {
         let mut aliases = self
-            .slot
             .attempts()
-            .iter()
             .filter_map(|attempt| attempt.own()?.alias.as_ref());
         let alias = aliases.find(|alias| alias.provider_id == *named);
         let recorded = alias.map(|alias| &alias.recorded_id);
@@ -130,7 +128,7 @@ impl Invoice {
 
     /// Returns the provider's id of the payment that has this journal entry.
     pub(crate) fn provider_id_of<'a>(&'a self, entry: &'a Reference) -> &'a Reference {
-        let mut attempts = self.slot.attempts().iter().filter_map(Attempt::own);
+        let mut attempts = self.attempts().filter_map(Attempt::own);
         let named = attempts.find_map(|own| own.provider_id_of(entry));
         named.unwrap_or_else(|| self.repeated_payment(entry))
     }

@@ -239,7 +239,7 @@ fn may_agree_by_chance(reading: &RowReading, account: &Account) -> bool {
 impl Invoice {
     /// Returns the last open amount of the invoice's row, or None if it has no row.
     pub(crate) fn row_open(&self) -> Option<AmountMinor> {
-        let submitted = self.submission.as_ref().map(|submission| submission.amount);
+        let submitted = self.stated_amount();
         self.extension.row.as_ref()?.open.or(submitted)
     }
 

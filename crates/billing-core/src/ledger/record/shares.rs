@@ -4,11 +4,43 @@ use billing_types::debt::Sharing;
 use billing_types::{InvoiceId, Reference};
 
 use super::state::Invoice;
+use billing_types::debt::SharedPayment;
 
 /// The invoice on which a payment is recorded, and the payment's id.
 pub(crate) type RecordedPayment = (InvoiceId, Reference);
 
 impl Invoice {
+    pub(crate) fn offer_mut(&mut self, id: &Reference) -> &mut SharedPayment {
+        let offered = &mut self.extension.sharing.get_or_insert_default().offered;
+        let at = offered
+            .iter()
+            .position(|offer| offer.id == *id)
+            .unwrap_or(offered.len());
+        if at == offered.len() {
+            offered.push(SharedPayment {
+                id: id.clone(),
+                listed: None,
+                shares: Vec::new(),
+            });
+        }
+        &mut offered[at]
+    }
+
+    pub(crate) fn awaits_split(&self, payment: &RecordedPayment) -> bool {
+        self.extension
+            .sharing
+            .iter()
+            .any(|sharing| sharing.questions.contains(payment))
+    }
+
+    /// Returns this invoice's payments that are, or may be, shared with other invoices.
+    pub(crate) fn offers(&self) -> impl Iterator<Item = &SharedPayment> {
+        self.extension
+            .sharing
+            .iter()
+            .flat_map(|sharing| &sharing.offered)
+    }
+
     /// Returns the first payment that an operator must split before this invoice is charged: the
     /// invoice on which it is recorded, and its id.
     pub(crate) fn share_question(&self) -> Option<&RecordedPayment> {

@@ -270,9 +270,7 @@ impl Invoice {
 
     /// Returns the first release that can read the extensions, or None if no field is set.
     pub(crate) fn extensions_release(&self) -> Option<u32> {
-        self.slot
-            .attempts()
-            .iter()
+        self.attempts()
             .map(|attempt| attempt.extension.min_release())
             .fold(self.extension.min_release(), Ord::max)
     }
@@ -282,9 +280,7 @@ impl Invoice {
     pub(crate) fn extensions(&self) -> Option<ExtensionsRef<'_>> {
         self.extensions_release()?;
         let attempts = self
-            .slot
             .attempts()
-            .iter()
             .filter(|attempt| attempt.extension.min_release().is_some())
             .map(|attempt| (attempt.number, &attempt.extension));
         Some(ExtensionsRef {
@@ -427,9 +423,7 @@ impl Invoice {
 
     /// Returns the terms of the newest attempt that has any.
     pub(crate) fn last_terms(&self) -> Option<Arc<Terms>> {
-        self.slot
-            .attempts()
-            .iter()
+        self.attempts()
             .rev()
             .find_map(|attempt| attempt.terms.clone())
     }

@@ -20,7 +20,6 @@ use release_4::run_release_4;
 use release_4::shares::follow_shared_payments_v4;
 use upgrade::convert_unsettled;
 
-pub(super) use release_4::shares::invoices_awaiting_split_v4;
 pub(super) use upgrade::convert_own_invoices;
 
 /// Runs a command under the rules of the earlier release that is in use. If the command is the

@@ -16,6 +16,7 @@ use crate::ledger::attempt::{
 };
 use crate::ledger::money::raise_alarm;
 use crate::ledger::record::{Charge, Context, InvoiceHandle, Phase};
+use billing_types::rejection::invalid;
 
 /// Runs a command under the rules of releases 1 and 2. They differ from release 3 only in how
 /// payments are recorded and struck.
@@ -174,10 +175,10 @@ fn strike_whole(
         return invoice.status_reply();
     }
     if !invoice.has_charge(reference) {
-        return Err(Rejection::InvalidArgument {
-            field: "reference".into(),
-            bound: "that of a payment which is recorded for the invoice".into(),
-        });
+        return Err(invalid(
+            "reference",
+            "that of a payment which is recorded for the invoice",
+        ));
     }
     let number = strike_charge(invoice.change(), reference, &strike.evidence);
     let what = AuditEvent::PaymentStruck {
@@ -215,7 +216,7 @@ pub(super) fn derive_mode(ledger: &mut Ledger) {
     ledger.cx.extension.totals_since = totals_since;
     if ledger.cx.release >= BALANCES {
         for invoice in ledger.invoices.values() {
-            let attempts = invoice.slot.attempts().iter();
+            let attempts = invoice.attempts();
             for terms in attempts.filter_map(|attempt| attempt.terms.as_ref()) {
                 note_mode(&mut ledger.cx.extension, terms);
             }

@@ -3,13 +3,15 @@
 use billing_types::{Command, Owner, Rejection, Reply, ReportRow, SubmitInvoice};
 
 use super::release_4::commands::takes_request_v4;
-use super::release_4::rows::{check_bounds, follow_row_v4, follows_row_v4};
+use super::release_4::rows::follow_row_v4;
 use super::release_4::run_release_4;
 use crate::ledger::Ledger;
 use crate::ledger::attempt::{check_same_bill, store_submission};
 use crate::ledger::lease::held_by_other;
 use crate::ledger::money::check_owner;
 use crate::ledger::record::{Context, InvoiceHandle, UNCHANGED};
+use crate::ledger::worker::check_bounds;
+use crate::ledger::worker::follows_row;
 use crate::ledger::worker::{check_source, place_order};
 
 /// Runs a command under the rules of release 3. They differ from today's in how invoices are
@@ -49,7 +51,7 @@ fn take_over_row(
     if report.closed {
         check_source(invoice, &report.source)?;
     }
-    let reply = if follows_row_v4(invoice, report)? {
+    let reply = if follows_row(invoice, report)? {
         UNCHANGED
     } else {
         submit_or_correct(cx, invoice, &report.submit)?

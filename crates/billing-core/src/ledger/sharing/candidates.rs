@@ -25,6 +25,7 @@ use crate::ledger::money::{
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, RecordedPayment};
 use crate::ledger::tables::SearchKey;
 use crate::ledger::worker::{note_customer, record_void_payment};
+use billing_types::AmountMinor;
 
 impl Ledger {
     /// Records an entry that may arrive before its debt, or name several invoices. If a payment
@@ -82,7 +83,7 @@ impl Ledger {
             }
         }
         self.with_existing_invoice(holder, |_, invoice| {
-            offer_mut(invoice.change(), id).listed = Some(asked);
+            invoice.change().offer_mut(id).listed = Some(asked);
         });
     }
 
@@ -162,7 +163,7 @@ impl Ledger {
             && self.review_for_split(other, payment)
         {
             self.with_existing_invoice(holder, |_, invoice| {
-                offer_mut(invoice.change(), id);
+                invoice.change().offer_mut(id);
             });
         }
     }
@@ -191,10 +192,7 @@ impl Ledger {
             .filter_map(|((_, holder), ())| self.invoice(holder.as_ref()?));
         let mut payments = Vec::new();
         for paid in overpaid.filter(|invoice| invoice.id != *id) {
-            let invoiced = paid
-                .submission
-                .as_ref()
-                .map(|submission| submission.amount.get());
+            let invoiced = paid.stated_amount().map(AmountMinor::get);
             for entry in paid
                 .account()
                 .book
@@ -216,7 +214,7 @@ impl Ledger {
 
     /// Returns the invoices that this invoice's payments list, and the customer's other invoices.
     /// Every node has the same ones in memory, and finds them in the same order.
-    pub(super) fn related_invoices<'a>(
+    pub(crate) fn related_invoices<'a>(
         &'a self,
         invoice: &'a Invoice,
     ) -> impl Iterator<Item = &'a Invoice> {
@@ -226,7 +224,8 @@ impl Ledger {
             .map(|submission| SearchKey::Customer(submission.customer.clone()))
             .into_iter()
             .flat_map(|key| self.index.listings.ids_with(&key, None));
-        offers_of(invoice)
+        invoice
+            .offers()
             .flat_map(|offer| offer.listed.iter().flatten())
             .chain(of_customer)
             .filter(|id| **id != invoice.id)
@@ -241,11 +240,11 @@ impl Ledger {
     ) -> impl Iterator<Item = &'a Invoice> + use<'a> {
         let payment = (holder.id.clone(), id.clone());
         self.related_invoices(holder)
-            .filter(move |invoice| awaits_split(invoice, &payment))
+            .filter(move |invoice| invoice.awaits_split(&payment))
     }
 
-    pub(super) fn offer(&self, holder: &InvoiceId, id: &Reference) -> Option<&SharedPayment> {
-        offers_of(self.invoice(holder)?).find(|offer| offer.id == *id)
+    pub(crate) fn offer(&self, holder: &InvoiceId, id: &Reference) -> Option<&SharedPayment> {
+        self.invoice(holder)?.offers().find(|offer| offer.id == *id)
     }
 
     /// Puts an invoice into REVIEW until an operator splits this payment. Returns false, and
@@ -276,7 +275,7 @@ pub(super) fn end_split_review(
     invoice: &mut InvoiceHandle,
     payment: &RecordedPayment,
 ) {
-    if awaits_split(invoice, payment) {
+    if invoice.awaits_split(payment) {
         change_money(cx, invoice, MoneyChangeCause::WaitEnded, |_, invoice| {
             stop_awaiting(invoice.change(), payment);
         });
@@ -312,35 +311,18 @@ impl Ledger {
     }
 }
 
-/// Returns this invoice's payments that are, or may be, shared with other invoices.
-pub(crate) fn offers_of(invoice: &Invoice) -> impl Iterator<Item = &SharedPayment> {
-    invoice
-        .extension
-        .sharing
-        .iter()
-        .flat_map(|sharing| &sharing.offered)
-}
-
 /// Whether this invoice's payment `id` has listed `other` while that was open.
 fn payment_lists(invoice: &Invoice, id: &Reference, other: &InvoiceId) -> bool {
-    let offer = offers_of(invoice).find(|offer| offer.id == *id);
+    let offer = invoice.offers().find(|offer| offer.id == *id);
     offer.is_some_and(|offer| offer.listed.iter().flatten().any(|listed| listed == other))
 }
 
 /// Whether the debt has had any correction, or another sum is owed than was stated, as after a
 /// late fee. The ledger does not keep each former amount.
 fn has_changed_debt(invoice: &Invoice) -> bool {
-    let stated = invoice.submission.as_ref().map(|bill| bill.amount.get());
+    let stated = invoice.stated_amount().map(AmountMinor::get);
     invoice.stated().is_some_and(|stated| stated.revision > 1)
         || stated.is_some_and(|amount| amount != invoice.balance().owed)
-}
-
-pub(super) fn awaits_split(invoice: &Invoice, payment: &RecordedPayment) -> bool {
-    invoice
-        .extension
-        .sharing
-        .iter()
-        .any(|sharing| sharing.questions.contains(payment))
 }
 
 /// Returns how much of this payment was not refunded, disputed or given to another invoice.
@@ -361,22 +343,6 @@ fn may_have_some_of(invoice: &Invoice, id: &Reference) -> bool {
 
 pub(super) fn stop_awaiting(invoice: &mut Invoice, payment: &RecordedPayment) {
     invoice.change_sharing(|sharing| sharing.questions.retain(|question| question != payment));
-}
-
-pub(super) fn offer_mut<'a>(invoice: &'a mut Invoice, id: &Reference) -> &'a mut SharedPayment {
-    let offered = &mut invoice.extension.sharing.get_or_insert_default().offered;
-    let at = offered
-        .iter()
-        .position(|offer| offer.id == *id)
-        .unwrap_or(offered.len());
-    if at == offered.len() {
-        offered.push(SharedPayment {
-            id: id.clone(),
-            listed: None,
-            shares: Vec::new(),
-        });
-    }
-    &mut offered[at]
 }
 
 /// Whether an overpayment of any size may be meant for this invoice, because the customer may have

@@ -9,5 +9,3 @@ mod candidates;
 mod splits;
 mod undo;
 mod void_rows;
-
-pub(super) use candidates::offers_of;

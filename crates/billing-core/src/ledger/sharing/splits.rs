@@ -9,15 +9,16 @@ use billing_types::journal::{FactKind, Origin, Posting};
 use billing_types::limits::FACTS_MAX;
 use billing_types::rejection::invalid;
 use billing_types::{
-    AmountMinor, AuditEvent, Awaited, EntryKind, FencingToken, InvoiceId, InvoiceStatus,
-    RecordEntry, Reference, Rejection, Reply, SplitPayment, VoidReason,
+    AmountMinor, AuditEvent, Awaited, EntryKind, InvoiceId, InvoiceStatus, RecordEntry, Reference,
+    Rejection, Reply, SplitPayment, VoidReason,
 };
 
-use super::candidates::{awaits_split, end_split_review, offer_mut, recipients_of};
+use super::candidates::{end_split_review, recipients_of};
 use crate::ledger::Ledger;
+use crate::ledger::money::append_by_ledger;
 use crate::ledger::money::{
-    MoneyChangeCause, append_fact, append_from, audit_correction, audit_entry, change_money,
-    check_entry_limit, check_room, posting_of, record_money_in,
+    MoneyChangeCause, append_fact, audit_correction, audit_entry, change_money, check_entry_limit,
+    check_room, posting_of, record_money_in,
 };
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, RecordedPayment};
 
@@ -37,7 +38,7 @@ impl Ledger {
         let given = self.check_split(split, even_if_unknown)?;
         let is_asked = self
             .invoice(&split.to)
-            .is_some_and(|to| awaits_split(to, &payment));
+            .is_some_and(|to| to.awaits_split(&payment));
         if amount != given || is_asked {
             let cause = if given > 0 {
                 MoneyChangeCause::Correction
@@ -152,8 +153,7 @@ impl Ledger {
             to: to.clone(),
             amount,
         };
-        self.cx
-            .append_audit(what, Some(holder), FencingToken::NONE, None);
+        self.cx.audit_invoice(holder, what);
         self.with_existing_invoice(holder, |cx, invoice| {
             change_money(cx, invoice, cause, |cx, invoice| {
                 let payment = id.clone();
@@ -167,7 +167,7 @@ impl Ledger {
                         amount,
                     },
                 );
-                offer_mut(invoice.change(), id);
+                invoice.change().offer_mut(id);
             });
         });
         let _ = self.with_invoice(to, |cx, invoice| end_split_review(cx, invoice, payment));
@@ -285,7 +285,7 @@ fn update_share(
     change_money(cx, invoice, cause, |cx, invoice| {
         for fact in facts {
             audit_share_fact(cx, invoice, &fact);
-            append_from(cx, Origin::Ledger, invoice, fact);
+            append_by_ledger(cx, invoice, fact);
         }
     });
 }

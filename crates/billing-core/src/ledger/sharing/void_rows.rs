@@ -6,21 +6,20 @@
 //! these waits. Until then the void row keeps its status, and has no sum to refund.
 
 use billing_account::Account;
-use billing_types::journal::{FactKind, Origin};
+use billing_types::journal::FactKind;
 use billing_types::limits::ENTRIES_MAX;
 use billing_types::rejection::invalid;
 use billing_types::row_question::AwaitedVoidRow;
 use billing_types::{
-    AuditEvent, Bound, CustomerId, Detail, FencingToken, InvoiceId, Reference, Rejection, Reply,
-    ReportVoidRow, VoidRowAnswer, rule,
+    AuditEvent, Bound, CustomerId, Detail, InvoiceId, Reference, Rejection, Reply, ReportVoidRow,
+    VoidRowAnswer, rule,
 };
 
-use super::candidates::{offer_mut, stop_awaiting};
+use super::candidates::stop_awaiting;
 use crate::ledger::Ledger;
 use crate::ledger::attempt::check_not_charged;
-use crate::ledger::money::{
-    MoneyChangeCause, append_fact, append_from, change_money, check_room, takes_totals,
-};
+use crate::ledger::money::append_by_ledger;
+use crate::ledger::money::{MoneyChangeCause, append_fact, change_money, check_room, takes_totals};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, UNCHANGED};
 use crate::ledger::worker::check_source;
 
@@ -109,8 +108,7 @@ impl Ledger {
         let what = AuditEvent::VoidRowDecided {
             answer: answer.clone(),
         };
-        self.cx
-            .append_audit(what, Some(id), FencingToken::NONE, None);
+        self.cx.audit_invoice(id, what);
         self.with_existing_invoice(id, |cx, void| {
             change_money(cx, void, MoneyChangeCause::Other, |cx, void| {
                 append_fact(cx, void, FactKind::VoidRowDecided(answer.clone()));
@@ -188,14 +186,14 @@ fn split_off(cx: &mut Context, void: &mut InvoiceHandle, to: &InvoiceId, parts: 
             to: to.clone(),
             amount: *amount,
         };
-        cx.append_audit(what, Some(&void.id), FencingToken::NONE, None);
+        cx.audit_invoice(&void.id, what);
         let split = FactKind::Split {
             payment: payment.clone(),
             to: to.clone(),
             amount: *amount,
         };
-        append_from(cx, Origin::Ledger, void, split);
-        offer_mut(void.change(), payment);
+        append_by_ledger(cx, void, split);
+        void.change().offer_mut(payment);
     }
 }
 
@@ -209,7 +207,7 @@ impl Ledger {
                 for (payment, _) in parts {
                     stop_awaiting(copy.change(), &(void.clone(), payment.clone()));
                     let payment = payment.clone();
-                    append_from(cx, Origin::Ledger, copy, FactKind::NotDeducted { payment });
+                    append_by_ledger(cx, copy, FactKind::NotDeducted { payment });
                 }
             });
         });

@@ -22,6 +22,7 @@ use crate::key_set::KeySet;
 use crate::ledger::Ledger;
 use crate::ledger::record::{Context, IndexEntries};
 use crate::reply::ArchivedInvoice;
+use billing_types::rejection::invalid;
 
 /// How many invoices one log entry archives. More would delay it, so the next log entry continues.
 pub const ARCHIVED_PER_ENTRY_MAX: usize = 256;
@@ -228,10 +229,7 @@ impl Ledger {
     /// Puts an archived record back into memory. Does nothing if the invoice is there already, or
     /// was archived again since the record was read.
     fn put_back(&mut self, archived: &ArchivedRecord) -> Result<(), Rejection> {
-        let refused = || Rejection::InvalidArgument {
-            field: "record".into(),
-            bound: "an archived invoice".into(),
-        };
+        let refused = || invalid("record", "an archived invoice");
         let mut invoice = unpack(&archived.record).ok_or_else(refused)?;
         let status = invoice.status();
         if self.archive.remove(&invoice.id, archived.number, status) {

@@ -56,7 +56,7 @@ impl OwnNames {
             FactKind::Entry(posting) if posting.kind.is_money_in() => Some(&posting.id),
             _ => None,
         });
-        let attempts = invoice.slot.attempts().iter();
+        let attempts = invoice.attempts();
         let aliases =
             attempts.filter_map(|attempt| Some(&attempt.own()?.alias.as_ref()?.provider_id));
         let tracked = invoice.tracked_payments().iter().map(|payment| &payment.id);
@@ -107,11 +107,7 @@ fn amounts(invoice: &Invoice) -> Option<GroupAmounts> {
     let balance = invoice.balance();
     let collected = balance.paid.saturating_sub(balance.refunded);
     // An outside payment has an attempt number, and no terms.
-    let newest = invoice
-        .slot
-        .attempts()
-        .iter()
-        .rfind(|attempt| attempt.terms.is_some());
+    let newest = invoice.newest_begun_attempt();
     let was_declined = newest.is_some_and(|attempt| attempt.decline.is_some());
     let due_in = match invoice.status() {
         InvoiceStatus::Pending if was_declined => Some(Group::Declined),
@@ -186,9 +182,7 @@ fn has_undecided_excess(invoice: &Invoice) -> bool {
 /// the attempts of release 6, because their archived records are indexed already.
 fn later_payment_ids(invoice: &Invoice) -> impl Iterator<Item = &Reference> {
     invoice
-        .slot
         .attempts()
-        .iter()
         .filter(|attempt| attempt.extension.began_at.is_some())
         .filter_map(|attempt| attempt.own()?.alias.as_ref())
         .map(|alias| &alias.provider_id)

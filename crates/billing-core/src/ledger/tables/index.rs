@@ -224,15 +224,11 @@ fn fits_archive(invoice: &Invoice) -> bool {
         .map_or(0, |before| before.declines.len());
     // The holders' names can double the size of an own attempt.
     let continued = invoice
-        .slot
         .attempts()
-        .iter()
         .filter(|attempt| attempt.own().is_some() && attempt.taken_over)
         .count();
     let running = invoice
-        .slot
         .attempts()
-        .iter()
         .filter(|attempt| {
             attempt
                 .extension

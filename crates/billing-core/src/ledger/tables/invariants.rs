@@ -111,9 +111,7 @@ fn check_invoice(ledger: &Ledger, invoice: &Invoice) -> Result<(), Broken> {
     let id = &invoice.id;
     invariants::check_slot(ledger, id, &invoice.slot, cx.scalars.token_last)?;
     let settled = invoice
-        .slot
         .attempts()
-        .iter()
         .filter(|attempt| attempt.state == AttemptState::Settled)
         .count();
     if invoice.has_balance() {

@@ -11,12 +11,13 @@ use billing_types::{
 use super::terms::{
     check_no_own_charges, check_object_account, check_order_account, check_same_terms, wrong_terms,
 };
+use crate::ledger::attempt::closing;
 use crate::ledger::attempt::{
-    MANUAL, allows_mode, check_charges_allowed, check_not_paused, look_up_in_ms, open_attempt,
-    take_over,
+    MANUAL, allows_mode, check_charges_allowed, check_not_paused, open_attempt, take_over,
 };
 use crate::ledger::lease::lease_refusal;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, ProviderObject};
+use billing_types::rejection::invalid;
 
 /// How long a refused client is told to wait while a worker cancels the invoice's provider object.
 pub(crate) const CLOSING_OBJECT_MS: u64 = 1_000;
@@ -72,11 +73,7 @@ pub(crate) fn begin_attempt(
         {
             take_over(cx, invoice, begin)
         }
-        Some(attempt) if attempt.state != AttemptState::Open => Err(Rejection::Closing {
-            invoice: begin.invoice.clone(),
-            number: attempt.number,
-            look_up_in_ms: look_up_in_ms(cx, attempt),
-        }),
+        Some(attempt) if attempt.state != AttemptState::Open => Err(closing(cx, invoice, attempt)),
         Some(_) if next_try_in_ms > 0 => Err(not_due(next_try_in_ms)),
         Some(_) if !rule!(TakeOverKeepsKey) => {
             invoice.change().slot.sabotage_attempt();
@@ -180,11 +177,7 @@ pub(crate) fn attach_object(
     let terms = match (&attempt.terms, attempt.state) {
         (Some(terms), AttemptState::Open) => Arc::clone(terms),
         (_, _) => {
-            return Err(Rejection::Closing {
-                invoice: attach.invoice.clone(),
-                number: attempt.number,
-                look_up_in_ms: look_up_in_ms(cx, attempt),
-            });
+            return Err(closing(cx, invoice, attempt));
         }
     };
     if invoice
@@ -192,10 +185,10 @@ pub(crate) fn attach_object(
         .as_ref()
         .is_some_and(|cancelled| cancelled.id == attach.object)
     {
-        return Err(Rejection::InvalidArgument {
-            field: "object".into(),
-            bound: "a new object: the presented one was cancelled".into(),
-        });
+        return Err(invalid(
+            "object",
+            "a new object: the presented one was cancelled",
+        ));
     }
     let number = attempt.number;
     invoice.change().object = Some(Box::new(ProviderObject {

@@ -69,10 +69,7 @@ pub(crate) fn forget_object(
     }
     let is_payable = invoice.has_balance() && invoice.payable_object().is_some();
     if let Some(charge) = invoice.charges.first().filter(|_| !is_payable) {
-        return Err(Rejection::ChargeRecorded {
-            invoice: id.clone(),
-            reference: charge.reference.clone(),
-        });
+        return Err(invoice.charge_recorded(&charge.reference));
     }
     let unresolved = invoice.unresolved_attempt();
     let in_ms = invoice.may_charge_until().map_or(0, |at| now.ms_until(at));

@@ -5,8 +5,8 @@ use billing_account::Account;
 use billing_types::journal::FactKind;
 use billing_types::rejection::invalid;
 use billing_types::{
-    AmountMinor, AuditEvent, Detail, DisputeStage, EntryKind, FencingToken, LowerDispute, Money,
-    OpenDispute, PaymentNews, Rejection, Reply, ReportDisputeStage, ReportOnPayment,
+    AmountMinor, AuditEvent, Detail, DisputeStage, EntryKind, LowerDispute, Money, OpenDispute,
+    PaymentNews, Rejection, Reply, ReportDisputeStage, ReportOnPayment,
 };
 
 use crate::ledger::money::{
@@ -160,7 +160,7 @@ fn open_dispute(
             .or(invoice.currency()),
     };
     change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
-        cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        cx.audit_invoice(&invoice.id, what);
         append_fact(cx, invoice, FactKind::DisputeOpened(Box::new(dispute)));
     });
     Ok(())

@@ -9,8 +9,8 @@
 use billing_types::journal::FactKind;
 use billing_types::rejection::invalid;
 use billing_types::{
-    AmountMinor, AuditEvent, Awaited, FencingToken, InvoiceNextStep, NextStepKind, Rejection,
-    Reply, ReportLostChange,
+    AmountMinor, AuditEvent, Awaited, InvoiceNextStep, NextStepKind, Rejection, Reply,
+    ReportLostChange,
 };
 
 use crate::ledger::money::{MoneyChangeCause, append_facts, check_room};
@@ -32,7 +32,7 @@ pub(crate) fn report_lost_change(
     check_room(invoice)?;
     invoice.change().await_debt(&Awaited::default());
     let what = AuditEvent::LostChangeFound(change);
-    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    cx.audit_invoice(&invoice.id, what);
     append_facts(cx, invoice, MoneyChangeCause::Other, [found])
 }
 
@@ -73,7 +73,7 @@ pub(crate) fn confirm_due(
     }
     check_room(invoice)?;
     let what = AuditEvent::DueConfirmed { amount };
-    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    cx.audit_invoice(&invoice.id, what);
     if invoice.phase != Phase::Paid {
         return append_facts(cx, invoice, MoneyChangeCause::WaitEnded, [answer]);
     }

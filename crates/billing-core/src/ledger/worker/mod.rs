@@ -38,3 +38,9 @@ pub(super) use rows::remainders::{check_source, has_payments_query, register_sou
 pub(super) use rows::rises::{accept_rise, report_rise};
 pub(super) use settle::settle_charge;
 pub(super) use terms::check_may_charge;
+
+pub(super) use rows::remainders::check_bounds;
+
+pub(super) use rows::remainders::has_renamed;
+
+pub(super) use rows::remainders::follows_row;

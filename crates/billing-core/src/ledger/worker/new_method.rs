@@ -3,8 +3,7 @@
 use billing_types::limits::{NEW_METHOD_AWAITED_MS, TRIED_METHODS_MAX};
 use billing_types::order::{Order, OrderStage};
 use billing_types::{
-    AuditEvent, Evidence, FencingToken, Rejection, Reply, RetryWithNewMethod, TriedMethods,
-    WallTime,
+    AuditEvent, Evidence, Rejection, Reply, RetryWithNewMethod, TriedMethods, WallTime,
 };
 
 use crate::ledger::money::needs_operator_to_restart;
@@ -39,7 +38,7 @@ pub(crate) fn retry_with_new_method(
     if let Some(tried) = &mut changed.extension.tried_methods {
         tried.methods.push(retry.method.clone());
     }
-    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    cx.audit_invoice(&invoice.id, what);
     invoice.status_reply()
 }
 

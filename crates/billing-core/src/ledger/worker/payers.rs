@@ -3,8 +3,7 @@
 use billing_account::Line;
 use billing_types::journal::{FactKind, Origin};
 use billing_types::{
-    AuditEvent, Doubt, EntryKind, FencingToken, RecordCustomerPayment, RecordEntry, Rejection,
-    Reply,
+    AuditEvent, Doubt, EntryKind, RecordCustomerPayment, RecordEntry, Rejection, Reply,
 };
 
 use crate::ledger::money::{
@@ -85,7 +84,7 @@ fn append_other_customer(
         payment: id.clone(),
         customer: report.paid_by.provider_id.clone(),
     };
-    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    cx.audit_invoice(&invoice.id, what);
 }
 
 fn has_other_currency_than(invoice: &Invoice, record: &RecordEntry) -> bool {

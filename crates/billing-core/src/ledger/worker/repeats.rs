@@ -7,9 +7,7 @@
 
 use billing_types::limits::{REPEAT_KEYS_MAX, REPEATS_KEPT_MAX};
 use billing_types::order::UncheckedRepeats;
-use billing_types::{
-    AuditEvent, FencingToken, InvoiceNextStep, NextStepKind, Rejection, Reply, ReportRepeat,
-};
+use billing_types::{AuditEvent, InvoiceNextStep, NextStepKind, Rejection, Reply, ReportRepeat};
 
 use crate::ledger::collection::repeats_to_check;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
@@ -46,7 +44,7 @@ pub(crate) fn report_repeat(
         payment: report.payment.clone(),
         keys: report.keys.clone(),
     };
-    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    cx.audit_invoice(&invoice.id, what);
     invoice.status_reply()
 }
 
@@ -61,7 +59,7 @@ pub(crate) fn accept_repeats(
     {
         repeats.unchecked = None;
         let what = AuditEvent::RepeatsAccepted;
-        cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        cx.audit_invoice(&invoice.id, what);
     }
     invoice.status_reply()
 }

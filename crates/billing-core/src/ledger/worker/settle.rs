@@ -342,10 +342,7 @@ fn object_cancelled(
     // charge stays recorded.
     let mut charges = invoice.charges.iter();
     if let Some(charge) = charges.find(|charge| charge.reference.as_str() == object.as_str()) {
-        return Err(Rejection::ChargeRecorded {
-            invoice: id.clone(),
-            reference: charge.reference.clone(),
-        });
+        return Err(invoice.charge_recorded(&charge.reference));
     }
     let number = invoice.unresolved_attempt().map(|attempt| attempt.number);
     let by_holder = settle.token != FencingToken::NONE && invoice.lease_token() == settle.token;

@@ -30,11 +30,7 @@ pub(super) fn drop_older_fields(invoice: &mut Invoice) {
 /// release has not kept its retry schedule, so a decline may have been the last one allowed.
 pub(super) fn may_have_failed(invoice: &Invoice) -> bool {
     let sharing = invoice.extension.sharing.as_ref();
-    let newest = invoice
-        .slot
-        .attempts()
-        .iter()
-        .rfind(|attempt| attempt.terms.is_some());
+    let newest = invoice.newest_begun_attempt();
     let is_declined = newest.is_some_and(|attempt| attempt.decline.is_some());
     (invoice.is_settled() && is_declined) || sharing.is_some_and(|sharing| sharing.was_failed)
 }

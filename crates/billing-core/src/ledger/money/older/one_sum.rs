@@ -1,10 +1,10 @@
 //! Lets the waiting version of an own invoice of release 7 count, when the invoice gets the one sum.
 //! Until then, that version overrides its balance.
 
-use billing_types::journal::{FactKind, Origin};
+use billing_types::journal::FactKind;
 
 use crate::ledger::attempt::{pin_amounts, store_submission};
-use crate::ledger::money::journal::append_from;
+use crate::ledger::money::append_by_ledger;
 use crate::ledger::money::waivers::{add_waiver, explain_refunds};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
@@ -16,7 +16,7 @@ pub(crate) fn count_waiting_total(cx: &mut Context, invoice: &mut InvoiceHandle)
     };
     pin_amounts(invoice.change(), recorded.amount);
     let amount = submit.amount;
-    append_from(cx, Origin::Ledger, invoice, FactKind::Debt { amount });
+    append_by_ledger(cx, invoice, FactKind::Debt { amount });
     store_submission(cx, invoice, &submit);
     if invoice
         .next_debt()

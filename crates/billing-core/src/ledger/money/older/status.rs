@@ -5,6 +5,7 @@ use billing_types::legacy_entry::{Decision, Entry};
 use billing_types::limits::AMOUNT_MINOR_MAX;
 use billing_types::{AmountMinor, AuditEvent, EntryKind, Evidence, ReviewReason, StopReason};
 
+use crate::ledger::attempt::reopen_invoice;
 use crate::ledger::attempt::{close_invoice, put_in_review, review_if_unanswered};
 use crate::ledger::money::journal::raise_alarm;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
@@ -98,9 +99,7 @@ fn had_failed_v4(invoice: &Invoice) -> bool {
 /// payment of ours, because it was for all that was due.
 pub(crate) fn needs_operator_v4(invoice: &Invoice) -> bool {
     let decline = invoice
-        .slot
         .attempts()
-        .iter()
         .rev()
         .find_map(|attempt| attempt.decline.as_ref());
     let is_dispute = |entry: &Entry| matches!(entry.kind, EntryKind::Dispute { .. });
@@ -132,12 +131,7 @@ pub(crate) fn decide_by_balance_v4(
         {
             // A worker can end the attempt only outside of a review.
             if phase != Phase::Ready {
-                close_invoice(
-                    cx,
-                    invoice,
-                    Phase::Ready,
-                    AuditEvent::Requeued { reason: None },
-                );
+                reopen_invoice(cx, invoice);
             }
             return review_if_unanswered(cx, invoice);
         }
@@ -172,7 +166,7 @@ pub(crate) fn decide_by_balance_v4(
             (Phase::Cancelled, AuditEvent::InvoiceCancelled { reason })
         }
         // No worker charges a row that says it is paid, or an invoice that had failed.
-        Phase::Ready if invoice.has_closed_row_v4() || had_failed_v4(invoice) => {
+        Phase::Ready if invoice.has_closed_row() || had_failed_v4(invoice) => {
             (Phase::Failed, AuditEvent::Failed)
         }
         Phase::Ready | Phase::Failed => return,

@@ -24,11 +24,7 @@ pub(crate) fn own_charge_view(cx: &Context, invoice: &Invoice) -> Option<OwnChar
     if !invoice.has_own_charges() && !is_refused {
         return None;
     }
-    let attempts = invoice
-        .slot
-        .attempts()
-        .iter()
-        .filter(|attempt| attempt.own().is_some());
+    let attempts = invoice.attempts().filter(|attempt| attempt.own().is_some());
     let open = attempts.clone().find(|attempt| attempt.is_unresolved());
     let newest = open.or(attempts.clone().next_back());
     let own = newest.and_then(Attempt::own);

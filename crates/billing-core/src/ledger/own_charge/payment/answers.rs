@@ -198,14 +198,7 @@ pub(crate) fn resolve_own_charged(
     }
     let entry = &charged.reference;
     let is_second_id = is_second_id_in_question(invoice, entry);
-    if !is_second_id
-        && invoice.has_charge(entry)
-        && invoice
-            .account()
-            .asked(Question::MoneyBack)
-            .next()
-            .is_some()
-    {
+    if !is_second_id && invoice.has_charge(entry) && invoice.account().asks(Question::MoneyBack) {
         // After a won dispute, this word would record the payment a second time.
         let bound =
             "that of an invoice without a question about a return or a refund: answer that first";

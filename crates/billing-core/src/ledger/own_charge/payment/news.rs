@@ -36,7 +36,7 @@ pub(crate) fn report_payment(
 ) -> Result<Reply, Rejection> {
     check_not_for_workers(invoice)?;
     let is_by_gate = |attempt: &Attempt| attempt.terms.is_some() && attempt.own().is_none();
-    if !invoice.has_own_charges() && invoice.slot.attempts().iter().any(is_by_gate) {
+    if !invoice.has_own_charges() && invoice.attempts().any(is_by_gate) {
         let bound = "that of an invoice which no worker has charged";
         return Err(invalid("invoice_id", bound));
     }
@@ -115,9 +115,7 @@ fn try_news(
     // The news may be about a payment that was reported without its id, or about another one.
     let is_new = attempt.is_none() && !invoice.has_charge(&entry_of(invoice, payment));
     let unnamed = invoice
-        .slot
         .attempts()
-        .iter()
         .filter(|_| is_new && !matches!(news.status, PaymentStatus::Pending { .. }))
         .find_map(|attempt| unnamed_payment_of(invoice, Some(attempt.number)));
     let next_record = cx.audit.last_index() + 1;

@@ -159,7 +159,7 @@ fn may_have_guessed_amount(invoice: &Invoice) -> bool {
 /// Whether two entries may be one own payment, and no operator has answered yet. For example, a
 /// holder reports a payment without its id, and a webhook names the id without the reference.
 fn may_count_payment_twice(invoice: &Invoice) -> bool {
-    let has_unnamed = invoice.slot.attempts().iter().any(|attempt| {
+    let has_unnamed = invoice.attempts().any(|attempt| {
         attempt.own().is_some() && unnamed_payment_of(invoice, Some(attempt.number)).is_some()
     });
     let account = invoice.account();

@@ -5,7 +5,7 @@
 //! cannot tell, a person is asked.
 
 use billing_account::Line;
-use billing_types::journal::{FactKind, Origin, Posting};
+use billing_types::journal::{FactKind, Posting};
 use billing_types::limits::{ENTRIES_MAX, FACTS_MAX};
 use billing_types::rejection::invalid;
 use billing_types::{
@@ -17,8 +17,9 @@ use super::questions::{await_retry, question_payment};
 use super::second_ids::{join_payments, payment_that_may_be};
 use super::success::record_implied_success;
 use super::tracked::{Report, Source, entry_of, holds_entry, note_date};
+use crate::ledger::money::append_by_ledger;
 use crate::ledger::money::{
-    BackKind, Direction, MoneyChangeCause, append_from, change_money, count_again, dates_of_return,
+    BackKind, Direction, MoneyChangeCause, change_money, count_again, dates_of_return,
     direction_of, doubt_money_back, has_assumed_date, kind_of_money_back, reverse,
     store_return_dates, suspect_reversal,
 };
@@ -151,7 +152,7 @@ pub(super) fn follow_return_dates(
         change_money(cx, invoice, MoneyChangeCause::Answer, |cx, invoice| {
             // An undo would not take the dates back, so this is no operator's action.
             let entry = id.clone();
-            append_from(cx, Origin::Ledger, invoice, FactKind::Answered { entry });
+            append_by_ledger(cx, invoice, FactKind::Answered { entry });
         });
     }
     Ok(())

@@ -138,9 +138,7 @@ pub(super) fn payment_that_may_be(
 /// Returns a payment that an own attempt has made, other than this entry.
 pub(super) fn own_payment_beside(invoice: &Invoice, entry: &Reference) -> Option<Reference> {
     invoice
-        .slot
         .attempts()
-        .iter()
         .filter(|attempt| attempt.own().is_some())
         .filter_map(|attempt| invoice.payment_of_attempt(attempt.number))
         .find(|payment| *payment != entry)

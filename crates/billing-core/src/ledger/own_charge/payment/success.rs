@@ -222,14 +222,12 @@ fn doubt_about_origin(invoice: &Invoice, report: &Report<'_>) -> Option<Doubt> {
 /// restore has lost may have asked for another total.
 fn amount_asked(invoice: &Invoice, attempt: Option<AttemptNumber>) -> (Option<AmountMinor>, bool) {
     let mut amounts = invoice
-        .slot
         .attempts()
-        .iter()
         .rev()
         .filter(|own| own.own().is_some() && attempt.is_none_or(|number| own.number == number))
         .filter_map(|own| invoice.amount_of_attempt(own));
     let newest = amounts.next();
-    let total = invoice.submission.as_ref().map(|debt| debt.amount.get());
+    let total = invoice.stated_amount().map(AmountMinor::get);
     let due = invoice.balance().due;
     let is_lowered = total.is_some_and(|total| total != due);
     let has_versions = invoice.extension.version.is_some();
@@ -243,7 +241,7 @@ fn amount_asked(invoice: &Invoice, attempt: Option<AttemptNumber>) -> (Option<Am
 
 /// Whether a Begin has ever got a permission for the invoice.
 fn has_had_own_attempt(invoice: &Invoice) -> bool {
-    let mut attempts = invoice.slot.attempts().iter();
+    let mut attempts = invoice.attempts();
     attempts.any(|attempt| attempt.own().is_some())
 }
 

@@ -183,7 +183,7 @@ pub(crate) fn attempt_of(invoice: &Invoice, id: &Reference) -> Option<AttemptNum
         _ => false,
     };
     let tracked = invoice.tracked(id).and_then(|payment| payment.attempt);
-    tracked.or_else(|| Some(invoice.slot.attempts().iter().find(has_made_it)?.number))
+    tracked.or_else(|| Some(invoice.attempts().find(has_made_it)?.number))
 }
 
 /// Returns whether the report is earlier or later than the payment's present status. A look-up

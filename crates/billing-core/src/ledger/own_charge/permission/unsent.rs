@@ -68,9 +68,7 @@ pub(super) fn look_up_unsent(
 /// Without a number: whether any attempt was.
 pub(crate) fn has_former_payer(invoice: &Invoice, number: Option<AttemptNumber>) -> bool {
     invoice
-        .slot
         .attempts()
-        .iter()
         .filter(|attempt| number.is_none_or(|number| attempt.number == number))
         .any(|attempt| attempt.extension.has_former_payer.is_some())
 }

@@ -3,7 +3,6 @@
 
 use std::borrow::Cow;
 
-use billing_types::debt::SharedPayment;
 use billing_types::entry::{Closing, Row};
 use billing_types::legacy_entry::{Decision, Entry, Question};
 use billing_types::{
@@ -60,12 +59,6 @@ impl Invoice {
     /// Whether an operator or the table has given up the unpaid rest.
     pub(crate) fn is_given_up_v4(&self) -> bool {
         self.is_cancelled_v4() || self.closed_by_v4().is_some()
-    }
-
-    /// Whether the last report has said that the row owes nothing.
-    pub(crate) fn has_closed_row_v4(&self) -> bool {
-        let row = self.extension.row.as_ref();
-        row.is_some_and(|row| row.closed_by.is_some())
     }
 
     pub(crate) fn closing_v4(&self) -> Option<Closing> {
@@ -134,7 +127,7 @@ impl Invoice {
 
     /// In the entry's own currency.
     pub(crate) fn amount_of_v4(&self, entry: &Entry) -> u64 {
-        let invoiced = self.submission.as_ref().map(|submission| submission.amount);
+        let invoiced = self.stated_amount();
         entry.amount.or(invoiced).map_or(0, AmountMinor::get)
     }
 
@@ -335,10 +328,7 @@ impl Invoice {
     }
 
     pub(crate) fn entry_views_v4(&self) -> Vec<EntryView> {
-        let invoiced = self
-            .submission
-            .as_ref()
-            .map(|submission| submission.currency);
+        let invoiced = self.currency();
         let view = |entry: &Entry| {
             let mut view = EntryView::new(
                 entry.id.clone(),
@@ -365,7 +355,7 @@ impl Invoice {
 
     /// Returns how much of this payment an operator has given to other invoices.
     pub(crate) fn moved_from_v4(&self, id: &Reference) -> u64 {
-        self.offers_v4()
+        self.offers()
             .filter(|offer| offer.id == *id)
             .flat_map(|offer| &offer.shares)
             .map(|share| share.1)
@@ -380,13 +370,5 @@ impl Invoice {
             .flat_map(|sharing| &sharing.received)
             .find(|payment| payment.1 == *id)
             .map(|payment| payment.0.clone())
-    }
-
-    /// Returns this invoice's payments that are, or may be, shared with other invoices.
-    pub(crate) fn offers_v4(&self) -> impl Iterator<Item = &SharedPayment> {
-        self.extension
-            .sharing
-            .iter()
-            .flat_map(|sharing| &sharing.offered)
     }
 }

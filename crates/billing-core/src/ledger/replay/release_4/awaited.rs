@@ -8,7 +8,7 @@
 
 use billing_types::legacy_entry::{Entry, Question};
 use billing_types::rejection::invalid;
-use billing_types::{Awaited, HoldInvoice, RecordEntry, Rejection, Reply, rule};
+use billing_types::{Awaited, RecordEntry, Rejection, Reply, rule};
 
 use super::entries::{record_entry_v4, record_kind_v4};
 use super::follow_ups::{entries_mut_v4, open_gap_v4};
@@ -16,7 +16,6 @@ use super::rebalance::change_money_v4;
 use crate::ledger::Ledger;
 use crate::ledger::money::{MoneyChangeCauseV4, check_entry};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
-use crate::ledger::worker::postpone_invoice;
 
 /// Records an entry that may arrive before its invoice. If the debt is not stated yet, the
 /// entry waits for it. For example, the customer transfers 30 before the application states 80.
@@ -39,7 +38,7 @@ pub(super) fn record_early_v4(
     check_entry(&ledger.cx, ledger.invoice(&record.invoice), record)?;
     ledger.on_invoice_or_new(&record.invoice, record, |cx, invoice, record| {
         let before = invoice.extension.awaited.clone();
-        await_debt_v4(invoice.change(), awaited);
+        invoice.change().await_debt(awaited);
         if let Err(refused) = record_kind_v4(cx, invoice, record) {
             invoice.change().extension.awaited = before;
             return Err(refused);
@@ -55,21 +54,6 @@ pub(super) fn record_early_v4(
         });
         invoice.status_reply()
     })
-}
-
-/// Postpones an invoice like `postpone`, which ends the holder's lease, and stores a typed
-/// reason. If the debt is not stated yet, notes which owner and customer it is expected to
-/// have.
-pub(super) fn hold_v4(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    hold: &HoldInvoice,
-) -> Result<Reply, Rejection> {
-    postpone_invoice(cx, invoice, &hold.postpone)?;
-    let changed = invoice.change();
-    changed.extension.stop_reason = Some(hold.stop_reason);
-    await_debt_v4(changed, &hold.awaited);
-    invoice.status_reply()
 }
 
 /// Ends the invoice's wait for its debt, which has just been stated. If entries have arrived
@@ -93,10 +77,7 @@ pub(super) fn confirm_early_entry_v4(
     invoice: &mut InvoiceHandle,
     entry: &Entry,
 ) -> Result<(), Rejection> {
-    let currency = invoice
-        .submission
-        .as_ref()
-        .map(|submission| submission.currency);
+    let currency = invoice.currency();
     if currency.is_none() || entry.amount.is_none() || entry.currency.or(currency) != currency {
         let bound = "that of an entry with an amount in the currency of a stated debt";
         return Err(invalid("reference", bound));
@@ -111,21 +92,6 @@ pub(super) fn confirm_early_entry_v4(
         }
     });
     Ok(())
-}
-
-/// Notes which owner and customer the debt is expected to have, unless it is stated already.
-/// The first value of each stays.
-pub(super) fn await_debt_v4(invoice: &mut Invoice, awaited: &Awaited) {
-    if invoice.submission.is_none() {
-        let known = invoice.extension.awaited.get_or_insert_default();
-        known.owner = known.owner.or(awaited.owner);
-        if known.customer.is_none() {
-            known.customer.clone_from(&awaited.customer);
-            known
-                .provider_customer
-                .clone_from(&awaited.provider_customer);
-        }
-    }
 }
 
 /// Ends the review of our payments above the debt, because the owner has repeated the debt on

@@ -11,15 +11,16 @@ use billing_types::{
     RequestCharge, RequeueInvoice, ResolveCharge, RetryInvoice, rule,
 };
 
-use super::awaited::{await_debt_v4, confirm_early_entry_v4};
+use super::awaited::confirm_early_entry_v4;
 use super::debts::{apply_statement_v4, state_debt_v4};
 use super::entries::{
     accept_payments_v4, entry_v4, record_outcome_v4, record_transfer_v4, unstrike_v4,
 };
 use super::rebalance::{cancel_rest_v4, change_money_v4};
 use crate::ledger::Ledger;
+use crate::ledger::attempt::closing;
 use crate::ledger::attempt::{
-    ReportedAttempt, check_not_charged, close_object, look_up_in_ms, review_if_unanswered,
+    ReportedAttempt, check_not_charged, close_object, review_if_unanswered,
 };
 use crate::ledger::lease::{end_lease_by_command, held_by_other};
 use crate::ledger::money::{
@@ -50,7 +51,7 @@ pub(super) fn cancel_v4(
     let what = AuditEvent::InvoiceCancelled {
         reason: cancel.reason.clone(),
     };
-    cx.append_audit(what, Some(&cancel.invoice), FencingToken::NONE, None);
+    cx.audit_invoice(&cancel.invoice, what);
     end_lease_by_command(cx, invoice);
     Ok(Reply::Status {
         status: InvoiceStatus::Cancelled,
@@ -86,11 +87,7 @@ pub(super) fn requeue_v4(
     match invoice.phase {
         Phase::Failed | Phase::Cancelled | Phase::Review(_) => {}
         Phase::Ready | Phase::Paid => {
-            return Err(Rejection::WrongStatus {
-                invoice: requeue.invoice.clone(),
-                status: invoice.status(),
-                wanted: "FAILED, CANCELLED or REVIEW".into(),
-            });
+            return Err(invoice.wrong_status("FAILED, CANCELLED or REVIEW"));
         }
     }
     let mut owed = Invoice::clone(invoice);
@@ -104,8 +101,8 @@ pub(super) fn requeue_v4(
         reason: requeue.reason.clone(),
     };
     let is_answer = invoice.questions_only_disputes_v4() && !invoice.is_of_release_3();
-    if is_answer && (is_settled || invoice.has_closed_row_v4()) {
-        cx.append_audit(what, Some(&requeue.invoice), FencingToken::NONE, None);
+    if is_answer && (is_settled || invoice.has_closed_row()) {
+        cx.audit_invoice(&requeue.invoice, what);
         change_money_v4(cx, invoice, MoneyChangeCauseV4::Answer, |_, invoice| {
             count_disputes_in_question_v4(invoice.change());
         });
@@ -132,7 +129,7 @@ pub(super) fn requeue_v4(
         changed.slot.sabotage_attempt();
     }
     changed.restart_schedule(now);
-    cx.append_audit(what, Some(&requeue.invoice), FencingToken::NONE, None);
+    cx.audit_invoice(&requeue.invoice, what);
     Ok(Reply::Status {
         status: InvoiceStatus::Pending,
     })
@@ -166,11 +163,7 @@ pub(super) fn retry_v4(
         }
         Phase::Paid | Phase::Review(_) | Phase::Cancelled => {
             check_not_charged(invoice)?;
-            return Err(Rejection::WrongStatus {
-                invoice: id.clone(),
-                status: invoice.status(),
-                wanted: "PENDING, IN_DOUBT, WAITING or FAILED".into(),
-            });
+            return Err(invoice.wrong_status("PENDING, IN_DOUBT, WAITING or FAILED"));
         }
     }
     if invoice.has_customer_attempt() && retry.only_waiting {
@@ -192,7 +185,7 @@ pub(super) fn retry_v4(
         let what = AuditEvent::RetriedNow {
             reason: retry.reason.clone(),
         };
-        cx.append_audit(what, Some(id), FencingToken::NONE, None);
+        cx.audit_invoice(id, what);
         review_if_unanswered(cx, invoice);
     }
     invoice.status_reply()
@@ -294,11 +287,7 @@ pub(super) fn withdraw_invoice_v4(
         | AttemptState::Settled
         | AttemptState::Declined
         | AttemptState::Cancelled => {
-            return Err(Rejection::Closing {
-                invoice: id.clone(),
-                number,
-                look_up_in_ms: look_up_in_ms(cx, attempt),
-            });
+            return Err(closing(cx, invoice, attempt));
         }
     }
     invoice.change().slot.withdraw();
@@ -364,7 +353,7 @@ pub(super) fn resolve_charged_v4(
         early.filter(|entry| entry.question == Some(Question::OtherDebt) && !entry.struck)
     {
         confirm_early_entry_v4(cx, invoice, &entry)?;
-        cx.append_audit(what, Some(id), FencingToken::NONE, None);
+        cx.audit_invoice(id, what);
         return invoice.status_reply();
     }
     if !confirmed {
@@ -433,7 +422,7 @@ pub(super) fn cancel_debt_v4(ledger: &mut Ledger, debt: &CancelDebt) -> Result<R
     let id = &debt.cancel.invoice;
     if debt.even_if_unknown && ledger.invoice(id).is_none_or(Invoice::is_lease_only) {
         let any = Awaited::default();
-        ledger.with_invoice_or_new(id, |_, invoice| await_debt_v4(invoice.change(), &any));
+        ledger.with_invoice_or_new(id, |_, invoice| invoice.change().await_debt(&any));
     }
     ledger.on_invoice(id, debt, |cx, invoice, debt| {
         // A worker's reason must not replace an operator's decision.

@@ -3,21 +3,22 @@
 //! newer one. Each version is a *statement*. See docs/internals/debts.md.
 
 use billing_types::legacy_entry::Question;
-use billing_types::limits::FORMER_PAYERS_MAX;
 use billing_types::rejection::invalid;
 use billing_types::{
-    AmountMinor, AuditEvent, CustomerId, DeclineCode, FormerPayer, Owner, Rejection, Reply,
-    StateDebt, Stated, SubmitInvoice,
+    AmountMinor, DeclineCode, Owner, Rejection, Reply, StateDebt, Stated, SubmitInvoice,
 };
 
 use super::awaited::{admit_early_entries_v4, confirm_debt_v4};
 use super::follow_ups::entries_mut_v4;
-use super::rebalance::{change_money_v4, withdraw_outdated_v4};
+use super::rebalance::change_money_v4;
 use crate::ledger::Ledger;
+use crate::ledger::attempt::reopen_invoice;
+use crate::ledger::attempt::withdraw_outdated;
 use crate::ledger::attempt::{
-    check_not_charged, check_same_bill, close_invoice, close_object, end_request, store_submission,
+    check_not_charged, check_same_bill, close_object, end_request, store_submission,
 };
 use crate::ledger::lease::held_by_other;
+use crate::ledger::money::former_payers_after;
 use crate::ledger::money::{MoneyChangeCauseV4, check_no_running_payment, check_owner};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, Submission, UNCHANGED};
 
@@ -111,7 +112,7 @@ pub(super) fn apply_statement_v4(
     }
     let before = known.clone();
     if before.customer != submit.customer {
-        let former = former_payers_after_v4(invoice, &submit.customer)?;
+        let former = former_payers_after(invoice, &submit.customer)?;
         invoice.change().extension.former_payers = Some(former);
     }
     cx.effects.newly_due.push(invoice.id.clone());
@@ -162,11 +163,7 @@ fn check_correctable_v4(
     }
     let is_cancelled = invoice.phase == Phase::Cancelled || invoice.is_given_up_v4();
     if is_cancelled && (debt.owner == Owner::Api || !is_untouched_v4(invoice)) {
-        return Err(Rejection::WrongStatus {
-            invoice: invoice.id.clone(),
-            status: invoice.status(),
-            wanted: "open for a correction".into(),
-        });
+        return Err(invoice.wrong_status("open for a correction"));
     }
     if invoice.is_leased() && !is_running {
         // The holder is about to charge the recorded amount.
@@ -205,7 +202,7 @@ fn correct_late_v4(
             invoice.change().extension.gap = Some(submit.amount);
         }
         store_submission(cx, invoice, submit);
-        withdraw_outdated_v4(cx, invoice);
+        withdraw_outdated(cx, invoice);
         close_object(cx, invoice);
     });
     let changed = invoice.change();
@@ -248,37 +245,8 @@ fn forget_amount_refusals_v4(cx: &mut Context, invoice: &mut InvoiceHandle, is_l
         && changed.phase == Phase::Failed
         && changed.owner() == Some(Owner::Operator)
     {
-        close_invoice(
-            cx,
-            invoice,
-            Phase::Ready,
-            AuditEvent::Requeued { reason: None },
-        );
+        reopen_invoice(cx, invoice);
     }
-}
-
-/// Returns the invoice's former customers as they will be once `next` is its customer. Refuses
-/// the change if there would be too many, because the ledger must not forget one.
-///
-/// For example, Ana's debt of 80 goes to Ben, and Ana then pays it in the shop. A worker must
-/// find her payment before it charges Ben.
-fn former_payers_after_v4(
-    invoice: &Invoice,
-    next: &CustomerId,
-) -> Result<Vec<FormerPayer>, Rejection> {
-    let mut former = invoice.extension.former_payers.clone().unwrap_or_default();
-    former.retain(|payer| payer.customer != *next);
-    if former.len() >= FORMER_PAYERS_MAX {
-        return Err(invalid(
-            "customer_id",
-            "a former payer: this invoice has had too many",
-        ));
-    }
-    if let (Some(submission), Some(owner)) = (&invoice.submission, invoice.owner()) {
-        let customer = submission.customer.clone();
-        former.push(FormerPayer { customer, owner });
-    }
-    Ok(former)
 }
 
 /// Whether the invoice has never had an attempt, and has no entry and no charge request.

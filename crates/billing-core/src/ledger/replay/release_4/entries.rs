@@ -93,11 +93,7 @@ fn question_about_v4(
     };
     let as_outcome = keyed.is_some_and(|keyed| keyed.as_outcome);
     let is_outcome = as_outcome || (made_by.is_some() && is_held_by(invoice, keyed));
-    let last = invoice
-        .slot
-        .attempts()
-        .iter()
-        .rfind(|attempt| attempt.terms.is_some());
+    let last = invoice.newest_begun_attempt();
     let by_object = last
         .filter(|_| invoice.is_object(&entry.id))
         .map(|attempt| attempt.number);
@@ -271,10 +267,7 @@ fn record_money_in_v4(
             _ => AuditEvent::Charged { reference },
         };
         cx.append_audit(what, Some(&invoice.id), token, Some(number));
-        let invoiced = invoice
-            .submission
-            .as_ref()
-            .map(|submission| submission.amount.get());
+        let invoiced = invoice.stated_amount().map(AmountMinor::get);
         let is_whole = Some(invoice.amount_of_v4(&entry)) == invoiced;
         if !is_whole || !(entry.own || entry.kind == EntryKind::Transfer) {
             audit_entry_v4(cx, invoice, &entry);
@@ -347,15 +340,12 @@ fn audit_entry_v4(cx: &mut Context, invoice: &Invoice, entry: &Entry) {
             .currency
             .or(invoiced.map(|submission| submission.currency)),
     };
-    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    cx.audit_invoice(&invoice.id, what);
 }
 
 /// For entries that a person types. True: this one is recorded already, and counts.
 fn check_by_hand_v4(invoice: &Invoice, record: &RecordEntry) -> Result<bool, Rejection> {
-    let currency = invoice
-        .submission
-        .as_ref()
-        .map(|submission| submission.currency);
+    let currency = invoice.currency();
     match currency {
         None if !invoice.awaits_debt() => {
             let invoice = invoice.id.clone();
@@ -495,10 +485,7 @@ fn record_loss_v4(
         }
         None => {}
     }
-    let currency = payment.currency.or(invoice
-        .submission
-        .as_ref()
-        .map(|submission| submission.currency));
+    let currency = payment.currency.or(invoice.currency());
     if record
         .currency
         .zip(currency)
@@ -525,7 +512,7 @@ fn record_loss_v4(
     // A PAID invoice becomes FAILED, so an operator looks at it anyway.
     let is_open = (is_old || invoice.phase != Phase::Paid)
         && !invoice.is_given_up_v4()
-        && !invoice.has_closed_row_v4();
+        && !invoice.has_closed_row();
     let has_fallen = invoice.extension.row.iter().any(|row| row.open.is_some());
     let may_be_counted = invoice.is_counted_v4(&payment.id)
         || (has_fallen && payment.question == Some(Question::Uncounted));
@@ -634,7 +621,7 @@ pub(super) fn accept_payments_v4(cx: &mut Context, invoice: &mut InvoiceHandle) 
     }
     // A paid row may list our 30 and 50 under other references. Only the operator can know.
     let is_asked = !invoice.is_of_release_3()
-        && invoice.has_closed_row_v4()
+        && invoice.has_closed_row()
         && invoice
             .entries_v4()
             .iter()

@@ -180,7 +180,7 @@ pub(super) fn outside_payment_disputed_by_v4<'a>(
 /// now does the ledger hear of a dispute of 50. The row's sums exceed the stated debt, so they
 /// may include it.
 pub(super) fn question_disputes_of_paid_row_v4(invoice: &mut Invoice) {
-    if !invoice.has_closed_row_v4() || invoice.is_of_release_3() {
+    if !invoice.has_closed_row() || invoice.is_of_release_3() {
         return;
     }
     let sums = invoice.sums_v4();

@@ -19,7 +19,6 @@ use billing_types::{AttemptOutcome, Command, Owner, Rejection, Reply, Resolution
 
 use crate::ledger::Ledger;
 use crate::ledger::attempt::check_key;
-use awaited::hold_v4;
 use commands::{
     cancel_debt_v4, cancel_v4, mark_paid_v4, record_charge_v4, request_charge_v4, requeue_v4,
     resolve_charged_v4, retry_v4, retry_with_default_method_v4, withdraw_invoice_v4,
@@ -42,7 +41,7 @@ pub(super) fn run_release_4(ledger: &mut Ledger, command: &Command) -> Result<Re
             state_debt_v4(ledger, &StateDebt::new(submit.clone(), Owner::Operator))
         }
         Command::CancelDebt(debt) => cancel_debt_v4(ledger, debt),
-        Command::HoldInvoice(hold) => ledger.on_record(&hold.postpone.invoice, hold, hold_v4),
+
         Command::RetryInvoice(retry) => ledger.on_invoice(&retry.invoice, retry, retry_v4),
         Command::RetryWithDefaultMethod(retry) => {
             ledger.on_invoice(&retry.invoice, retry, retry_with_default_method_v4)

@@ -4,15 +4,14 @@
 use billing_types::addition::Addition;
 use billing_types::entry::Closing;
 use billing_types::legacy_entry::{Decision, Entry, Question};
-use billing_types::{
-    AttemptState, AuditEvent, EntryKind, FencingToken, StopReason, WallTime, rule,
-};
+use billing_types::{AuditEvent, EntryKind, StopReason, WallTime, rule};
 
 use super::cancellation::{follow_kept_disputes_v4, kept_and_disputed_v4, name_kept_payments_v4};
 use super::follow_ups::{
     end_idle_share_questions_v4, entries_mut_v4, is_above_debt_v4, match_early_entries_v4,
     narrow_gap_v4, note_shared_change_v4, question_disputes_of_paid_row_v4,
 };
+use crate::ledger::attempt::withdraw_outdated;
 use crate::ledger::attempt::{close_invoice, close_object, end_request};
 use crate::ledger::money::{
     MoneyChangeCauseV4, after_attempt, decide_by_balance_v4, give_up_rest_v4, needs_operator_v4,
@@ -58,10 +57,7 @@ fn follow_reopened_row_v4(invoice: &mut Invoice) {
 fn end_idle_entry_questions_v4(invoice: &mut Invoice) {
     let sums = invoice.sums_v4();
     let entries = invoice.entries_v4().into_owned();
-    let currency = invoice
-        .submission
-        .as_ref()
-        .map(|submission| submission.currency);
+    let currency = invoice.currency();
     // A question must not end by the help of another payment in question.
     let is_unsure = |entry: &&Entry| {
         let has_currency = entry.currency.or(currency) == currency;
@@ -153,10 +149,10 @@ pub(super) fn change_money_v4(
     assign_refunds_v4(invoice.change());
     let balance = invoice.balance_v4();
     let is_outdated = balance.due != due_before
-        || invoice.has_closed_row_v4()
+        || invoice.has_closed_row()
         || invoice.review_reason_v4(&balance).is_some();
     if is_outdated && rule!(ChangedAmountWithdrawsAttempt) {
-        withdraw_outdated_v4(cx, invoice);
+        withdraw_outdated(cx, invoice);
         close_object(cx, invoice);
     }
     decide_by_balance_v4(cx, invoice, cause);
@@ -174,18 +170,4 @@ pub(super) fn change_money_v4(
     {
         end_request(cx, invoice);
     }
-}
-
-pub(super) fn withdraw_outdated_v4(cx: &mut Context, invoice: &mut InvoiceHandle) {
-    let Some(attempt) = invoice
-        .unresolved_attempt()
-        .filter(|attempt| attempt.state == AttemptState::Open)
-    else {
-        return;
-    };
-    let number = Some(attempt.number);
-    invoice.change().slot.withdraw();
-    invoice.change().end_waits(cx.scalars.now);
-    let id = Some(&invoice.id);
-    cx.append_audit(AuditEvent::AttemptOutdated, id, FencingToken::NONE, number);
 }

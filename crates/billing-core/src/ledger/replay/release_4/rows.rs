@@ -7,11 +7,8 @@
 
 use billing_types::entry::{Closing, Row};
 use billing_types::legacy_entry::{Decision, Entry, Question};
-use billing_types::limits::ENTRIES_MAX;
-use billing_types::rejection::invalid;
 use billing_types::{
-    AuditEvent, EntryKind, FencingToken, Owner, Reference, Rejection, Reply, ReportRow, SourceId,
-    StateDebt, SubmitInvoice, WallTime, rule,
+    AuditEvent, EntryKind, Owner, Reference, Rejection, Reply, ReportRow, StateDebt, WallTime, rule,
 };
 
 use super::awaited::admit_early_entries_v4;
@@ -19,18 +16,12 @@ use super::debts::{apply_statement_v4, is_untouched_v4};
 use super::follow_ups::{entries_mut_v4, outside_payment_disputed_by_v4};
 use super::rebalance::change_money_v4;
 use crate::ledger::Ledger;
-use crate::ledger::attempt::check_same_bill;
 use crate::ledger::money::{MoneyChangeCauseV4, check_owner};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, UNCHANGED};
+use crate::ledger::worker::check_bounds;
 use crate::ledger::worker::check_source;
-
-/// Refuses a report that lists more than [`ENTRIES_MAX`] payments.
-pub(crate) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
-    if report.counted.len() > ENTRIES_MAX {
-        return Err(invalid("counted_payment_ids", "at most 64 ids"));
-    }
-    Ok(())
-}
+use crate::ledger::worker::follows_row;
+use crate::ledger::worker::has_renamed;
 
 /// Creates or corrects the invoice of a row, and stores what the row shows now. Refuses an
 /// invoice that belongs to an application or to another table. The table becomes the owner, and
@@ -44,10 +35,10 @@ pub(super) fn report_row_v4(ledger: &mut Ledger, report: &ReportRow) -> Result<R
         check_owner(invoice, Owner::Source)?;
         // An invoice stays with its source. If two databases have an invoice 17 of 80, the
         // payment of one must not pay the other.
-        if !has_renamed_v4(cx, &report.source, invoice) && rule!(SourceKeepsItsInvoices) {
+        if !has_renamed(cx, &report.source, invoice) && rule!(SourceKeepsItsInvoices) {
             check_source(invoice, &report.source)?;
         }
-        let follows_row = follows_row_v4(invoice, report)?;
+        let follows_row = follows_row(invoice, report)?;
         let reply = if follows_row {
             UNCHANGED
         } else {
@@ -64,16 +55,6 @@ pub(super) fn report_row_v4(ledger: &mut Ledger, report: &ReportRow) -> Result<R
         }
         Ok(reply)
     })
-}
-
-/// Whether the invoice was reported under the former name of this source.
-fn has_renamed_v4(cx: &Context, source: &SourceId, invoice: &Invoice) -> bool {
-    let reported = invoice.extension.row.as_ref().map(|row| &row.source);
-    cx.extension
-        .sources
-        .iter()
-        .flatten()
-        .any(|registered| registered.name == *source && registered.former_name.as_ref() == reported)
 }
 
 /// Stores what the row of a submitted invoice shows. Ignores a report that changes nothing, and
@@ -108,7 +89,7 @@ pub(crate) fn follow_row_v4(
     }
     let has_new_amount = known.and_then(|known| known.open) != row.open;
     let has_new_sums = has_new_amount
-        || invoice.has_closed_row_v4()
+        || invoice.has_closed_row()
         || known.is_none_or(|known| known.counted != row.counted);
     change_money_v4(cx, invoice, MoneyChangeCauseV4::Answer, |cx, invoice| {
         let changed = invoice.change();
@@ -137,7 +118,7 @@ pub(crate) fn follow_row_v4(
             submit.amount.get()
         };
         let what = AuditEvent::RowChanged { open };
-        cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        cx.audit_invoice(&invoice.id, what);
     });
     match reply {
         Reply::Submitted { unchanged: true } => Reply::Corrected,
@@ -169,30 +150,6 @@ fn compare_with(entry: &mut Entry, report: &ReportRow, has_new_amount: bool) {
         }
         EntryKind::CreditNote | EntryKind::Refund { .. } => {}
     }
-}
-
-/// Whether the report's amount is only what remains open, and so must not replace the debt.
-/// That holds for a closed row, and once the invoice has an attempt or an entry. For example,
-/// after an attempt for 80, a row of 50 may count a payment of 30.
-///
-/// In that case it refuses another customer or currency, and another amount while the invoice
-/// has credit notes.
-pub(crate) fn follows_row_v4(invoice: &Invoice, report: &ReportRow) -> Result<bool, Rejection> {
-    let is_fixed = !is_untouched_v4(invoice) || report.closed;
-    let Some(known) = invoice.submission.as_ref().filter(|_| is_fixed) else {
-        return Ok(false);
-    };
-    let amount = known.amount;
-    let submit = SubmitInvoice {
-        amount,
-        ..report.submit.clone()
-    };
-    check_same_bill(known, &submit, None)?;
-    if amount != report.submit.amount && invoice.balance_v4().credited > 0 {
-        let bound = "the submitted one until the invoice's credit notes are struck, because the row may count them";
-        return Err(invalid("amount_minor", bound));
-    }
-    Ok(true)
 }
 
 /// Notes which disputes and struck payments the amount of an open row includes. After any
@@ -230,16 +187,13 @@ fn note_counted_losses_v4(
 /// says whether its payments cover it.
 fn row_after_v4(invoice: &Invoice, report: &ReportRow, now: WallTime) -> Row {
     let known = invoice.extension.row.as_deref();
-    let submitted = invoice
-        .submission
-        .as_ref()
-        .map(|submission| submission.amount);
+    let submitted = invoice.stated_amount();
     let mut counted = report.counted.clone();
     counted.sort_unstable();
     counted.dedup();
     let source = report.source.clone();
     let remainder = report.remainder;
-    let earlier = invoice.closing_v4().filter(|_| invoice.has_closed_row_v4());
+    let earlier = invoice.closing_v4().filter(|_| invoice.has_closed_row());
     let closing = Closing {
         at: earlier.map_or(now, |closing| closing.at),
         is_void: report.void,

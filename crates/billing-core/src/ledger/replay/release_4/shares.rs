@@ -12,8 +12,8 @@ use billing_types::legacy_entry::Entry;
 use billing_types::limits::{ENTRIES_MAX, LISTED_ASKED_MAX, LISTED_INVOICES_MAX};
 use billing_types::rejection::invalid;
 use billing_types::{
-    AmountMinor, AuditEvent, EntryKind, Evidence, FencingToken, InvoiceId, RecordEntry,
-    RecordMoney, Reference, Rejection, Reply, SplitPayment, rule,
+    AmountMinor, AuditEvent, EntryKind, Evidence, InvoiceId, RecordEntry, RecordMoney, Reference,
+    Rejection, Reply, SplitPayment, rule,
 };
 
 use super::awaited::record_early_v4;
@@ -25,7 +25,6 @@ use super::rebalance::change_money_v4;
 use crate::ledger::Ledger;
 use crate::ledger::money::MoneyChangeCauseV4;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
-use crate::ledger::tables::SearchKey;
 
 /// The invoice on which a payment is recorded, and the payment's id.
 type RecordedPayment = (InvoiceId, Reference);
@@ -43,7 +42,7 @@ pub(super) fn record_money_v4(
     }
     // A payment counts once, so a repeat goes to the invoice that has it. For example, 130
     // lists two invoices, and was recorded when only the second was known.
-    let has_it = |id: &&InvoiceId| offer_v4(ledger, id, &record.id).is_some();
+    let has_it = |id: &&InvoiceId| ledger.offer(id, &record.id).is_some();
     let mut record = record.clone();
     record.invoice = others
         .iter()
@@ -72,7 +71,8 @@ fn review_listed_invoices_v4<'a>(
     listed: impl Iterator<Item = &'a InvoiceId>,
 ) {
     let (holder, id) = payment;
-    let mut asked = offer_v4(ledger, holder, id)
+    let mut asked = ledger
+        .offer(holder, id)
         .and_then(|offer| offer.listed.clone())
         .unwrap_or_default();
     let is_left = ledger
@@ -86,7 +86,7 @@ fn review_listed_invoices_v4<'a>(
         }
     }
     ledger.with_existing_invoice(holder, |_, invoice| {
-        offer_mut_v4(invoice.change(), id).listed = Some(asked);
+        invoice.change().offer_mut(id).listed = Some(asked);
     });
 }
 
@@ -123,7 +123,7 @@ fn review_covered_invoices_v4(ledger: &mut Ledger, payment: &RecordedPayment) {
         .invoice(&payment.0)
         .filter(|invoice| excess_v4(invoice) > 0)
         .into_iter()
-        .flat_map(|invoice| related_invoices_v4(ledger, invoice));
+        .flat_map(|invoice| ledger.related_invoices(invoice));
     for other in others.map(|other| other.id.clone()).collect::<Vec<_>>() {
         review_if_covered_v4(ledger, &other, payment);
     }
@@ -136,10 +136,10 @@ fn review_if_covered_v4(ledger: &mut Ledger, other: &InvoiceId, payment: &Record
         return;
     };
     let excess = excess_v4(paid).min(left_of_v4(paid, id));
-    let is_covered = currency_v4(open) == currency_v4(paid) && open.balance_v4().due <= excess;
+    let is_covered = open.currency() == paid.currency() && open.balance_v4().due <= excess;
     if is_covered && rule!(SharedPaymentReviewed) && review_for_split_v4(ledger, other, payment) {
         ledger.with_existing_invoice(holder, |_, invoice| {
-            offer_mut_v4(invoice.change(), id);
+            invoice.change().offer_mut(id);
         });
     }
 }
@@ -168,10 +168,7 @@ fn earlier_excesses_v4(ledger: &Ledger, id: &InvoiceId) -> Vec<RecordedPayment> 
         .filter_map(|((_, holder), ())| ledger.invoice(holder.as_ref()?));
     let mut payments = Vec::new();
     for paid in overpaid.filter(|invoice| invoice.id != *id) {
-        let invoiced = paid
-            .submission
-            .as_ref()
-            .map(|submission| submission.amount.get());
+        let invoiced = paid.stated_amount().map(AmountMinor::get);
         for entry in paid
             .entries_v4()
             .iter()
@@ -185,47 +182,6 @@ fn earlier_excesses_v4(ledger: &Ledger, id: &InvoiceId) -> Vec<RecordedPayment> 
         }
     }
     payments
-}
-
-/// Returns the invoices that this invoice's payments list, and the customer's other invoices.
-/// Every node has the same ones in memory, and finds them in the same order.
-fn related_invoices_v4<'a>(
-    ledger: &'a Ledger,
-    invoice: &'a Invoice,
-) -> impl Iterator<Item = &'a Invoice> {
-    let of_customer = invoice
-        .submission
-        .as_ref()
-        .map(|submission| SearchKey::Customer(submission.customer.clone()))
-        .into_iter()
-        .flat_map(|key| ledger.index.listings.ids_with(&key, None));
-    invoice
-        .offers_v4()
-        .flat_map(|offer| offer.listed.iter().flatten())
-        .chain(of_customer)
-        .filter(|id| **id != invoice.id)
-        .filter_map(|id| ledger.invoice(id))
-}
-
-/// Returns the other invoices that wait for an operator to split the payment `id` of `holder`.
-pub(crate) fn invoices_awaiting_split_v4<'a>(
-    ledger: &'a Ledger,
-    holder: &'a Invoice,
-    id: &Reference,
-) -> impl Iterator<Item = &'a Invoice> + use<'a> {
-    let payment = (holder.id.clone(), id.clone());
-    related_invoices_v4(ledger, holder).filter(move |invoice| awaits_split_v4(invoice, &payment))
-}
-
-fn offer_v4<'a>(
-    ledger: &'a Ledger,
-    holder: &InvoiceId,
-    id: &Reference,
-) -> Option<&'a SharedPayment> {
-    ledger
-        .invoice(holder)?
-        .offers_v4()
-        .find(|offer| offer.id == *id)
 }
 
 /// Puts an invoice into REVIEW until an operator splits this payment. Returns false, and
@@ -253,7 +209,7 @@ fn review_for_split_v4(ledger: &mut Ledger, id: &InvoiceId, payment: &RecordedPa
 /// Ends the invoice's wait for the split of this payment. An invoice that is still open goes on
 /// as before the review.
 fn end_split_review_v4(cx: &mut Context, invoice: &mut InvoiceHandle, payment: &RecordedPayment) {
-    if !awaits_split_v4(invoice, payment) {
+    if !invoice.awaits_split(payment) {
         return;
     }
     let extension = &invoice.extension;
@@ -279,7 +235,8 @@ fn end_idle_questions_v4(ledger: &mut Ledger, payment: &RecordedPayment, lists_o
     let Some(paid) = ledger.invoice(holder) else {
         return;
     };
-    let asked: Vec<_> = invoices_awaiting_split_v4(ledger, paid, id)
+    let asked: Vec<_> = ledger
+        .invoices_awaiting_split(paid, id)
         .map(|invoice| invoice.id.clone())
         .collect();
     if !asked.is_empty() && left_of_v4(paid, id) > 0 && (lists_others || excess_v4(paid) > 0) {
@@ -316,7 +273,7 @@ pub(super) fn split_payment_v4(
     if share.is_some()
         || ledger
             .invoice(&split.to)
-            .is_some_and(|invoice| awaits_split_v4(invoice, &payment))
+            .is_some_and(|invoice| invoice.awaits_split(&payment))
     {
         let payment = split.payment.clone();
         let to = split.to.clone();
@@ -325,14 +282,12 @@ pub(super) fn split_payment_v4(
             to,
             amount,
         };
-        ledger
-            .cx
-            .append_audit(what, Some(&split.invoice), FencingToken::NONE, None);
+        ledger.cx.audit_invoice(&split.invoice, what);
     }
     if share.is_some() {
         ledger.with_existing_invoice(&split.invoice, |cx, invoice| {
             change_money_v4(cx, invoice, MoneyChangeCauseV4::Answer, |_, invoice| {
-                let offer = offer_mut_v4(invoice.change(), &split.payment);
+                let offer = invoice.change().offer_mut(&split.payment);
                 offer.shares.push((split.to.clone(), amount));
             });
         });
@@ -374,7 +329,8 @@ fn share_to_record_v4(
         .invoice(&split.to)
         .filter(|to| to.id != from.id && to.submission.is_some())
         .ok_or_else(|| invalid("to_invoice_id", "that of another invoice"))?;
-    let given = offer_v4(ledger, &from.id, id)
+    let given = ledger
+        .offer(&from.id, id)
         .into_iter()
         .flat_map(|offer| &offer.shares)
         .find(|share| share.0 == to.id)
@@ -389,7 +345,7 @@ fn share_to_record_v4(
             "that of an invoice that never had this payment",
         ));
     }
-    if entry.currency.or(currency_v4(from)) != currency_v4(to) {
+    if entry.currency.or(from.currency()) != to.currency() {
         return Err(invalid(
             "to_invoice_id",
             "that of an invoice in the payment's currency",
@@ -445,7 +401,9 @@ fn follow_losses_v4(
         if !has_share && lost == 0 {
             ledger.with_existing_invoice(holder, |cx, invoice| {
                 change_money_v4(cx, invoice, MoneyChangeCauseV4::Other, |_, invoice| {
-                    offer_mut_v4(invoice.change(), id)
+                    invoice
+                        .change()
+                        .offer_mut(id)
                         .shares
                         .retain(|share| share.0 != *to);
                 });
@@ -498,21 +456,6 @@ fn strike_with_payment_v4(cx: &mut Context, invoice: &mut InvoiceHandle, id: &Re
     }
 }
 
-fn awaits_split_v4(invoice: &Invoice, payment: &RecordedPayment) -> bool {
-    invoice
-        .extension
-        .sharing
-        .iter()
-        .any(|sharing| sharing.questions.contains(payment))
-}
-
-fn currency_v4(invoice: &Invoice) -> Option<crate::Currency> {
-    invoice
-        .submission
-        .as_ref()
-        .map(|submission| submission.currency)
-}
-
 /// Returns the money above the debt. Unlike the sum to refund, it includes payments in review.
 fn excess_v4(invoice: &Invoice) -> u64 {
     let balance = invoice.balance_v4();
@@ -529,20 +472,4 @@ fn left_of_v4(invoice: &Invoice, id: &Reference) -> u64 {
                 .amount_of_v4(&entry)
                 .saturating_sub(refunded + disputed + invoice.moved_from_v4(id))
         })
-}
-
-fn offer_mut_v4<'a>(invoice: &'a mut Invoice, id: &Reference) -> &'a mut SharedPayment {
-    let offered = &mut invoice.extension.sharing.get_or_insert_default().offered;
-    let at = offered
-        .iter()
-        .position(|offer| offer.id == *id)
-        .unwrap_or(offered.len());
-    if at == offered.len() {
-        offered.push(SharedPayment {
-            id: id.clone(),
-            listed: None,
-            shares: Vec::new(),
-        });
-    }
-    &mut offered[at]
 }

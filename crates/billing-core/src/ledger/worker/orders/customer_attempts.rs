@@ -38,11 +38,7 @@ pub(crate) fn open_customer_attempt(
     let due = AmountMinor::new(invoice.balance().due).ok();
     let is_open = matches!(invoice.phase, Phase::Ready | Phase::Failed);
     let Some(due) = due.filter(|_| is_open && !invoice.has_closed_row()) else {
-        return Err(Rejection::WrongStatus {
-            invoice: id.clone(),
-            status: invoice.status(),
-            wanted: "open for a payment".into(),
-        });
+        return Err(invoice.wrong_status("open for a payment"));
     };
     check_no_own_charges(invoice)?;
     check_may_charge(cx, id, &account)?;
@@ -78,9 +74,7 @@ pub(crate) fn open_customer_attempt(
         return Err(Rejection::NotDue { invoice, due_in_ms });
     }
     let today = invoice
-        .slot
         .attempts()
-        .iter()
         .filter(|attempt| is_recent_cancelled_customer_attempt(attempt, now));
     if today.count() >= CUSTOMER_ATTEMPTS_A_DAY_MAX {
         let invoice = id.clone();

@@ -125,7 +125,7 @@ fn job_may_lower_debt(cx: &Context, invoice: &Invoice) -> bool {
     extension.stated_by_request.is_some()
         && extension.only_amount.is_some()
         && is_idle
-        && invoice.slot.attempts().iter().any(is_declined)
+        && invoice.attempts().any(is_declined)
         && invoice.entry_views().iter().all(|entry| entry.struck)
         && !invoice.has_lost_money()
         && check_no_running_payment(cx, invoice).is_ok()
@@ -179,11 +179,7 @@ pub(crate) fn needs_attempt(
         None => invoice.has_lost_money(),
     };
     if invoice.phase == Phase::Failed && was_closed && rule!(RequestLeavesLossToOperator) {
-        return Err(Rejection::WrongStatus {
-            invoice: id.clone(),
-            status: invoice.status(),
-            wanted: "retried by an operator after its payment has gone back".into(),
-        });
+        return Err(invoice.wrong_status("retried by an operator after its payment has gone back"));
     }
     let due_in_ms = invoice
         .submission

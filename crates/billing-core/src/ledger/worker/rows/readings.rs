@@ -10,9 +10,8 @@ use billing_types::journal::{Fact, FactKind, Origin};
 use billing_types::limits::{DIFFERENCE_AWAITED_MS, ENTRIES_MAX, FACTS_MAX};
 use billing_types::rejection::invalid;
 use billing_types::{
-    AmountMinor, AuditEvent, BooksView, FencingToken, Money, Owner, PaymentLine, Rejection, Reply,
-    ReportReading, RowReading, RowTotal, SourceId, StateDebt, Stated, SubmitInvoice, UnpaidCause,
-    rule,
+    AmountMinor, AuditEvent, BooksView, Money, Owner, PaymentLine, Rejection, Reply, ReportReading,
+    RowReading, RowTotal, SourceId, StateDebt, Stated, SubmitInvoice, UnpaidCause, rule,
 };
 
 use super::missing_total::needs_total;
@@ -76,7 +75,7 @@ pub(crate) fn report_reading(
     change_money(cx, invoice, MoneyChangeCause::RowRead, |cx, invoice| {
         if !is_new && !is_known {
             let what = AuditEvent::RowChanged { open: reading.open };
-            cx.append_audit(what, Some(id), FencingToken::NONE, None);
+            cx.audit_invoice(id, what);
         }
         let changed = invoice.change();
         store_reading(changed, &report.source, reading);

@@ -11,8 +11,8 @@ use billing_types::journal::FactKind;
 use billing_types::limits::{ENTRIES_MAX, FACTS_MAX, FACTS_RESERVED, SOURCES_MAX};
 use billing_types::rejection::invalid;
 use billing_types::{
-    AuditEvent, FencingToken, Owner, Reference, RegisterSource, Rejection, Reply, ReportRow,
-    SourceId, StateDebt, SubmitInvoice, WallTime, rule,
+    AuditEvent, Owner, Reference, RegisterSource, Rejection, Reply, ReportRow, SourceId, StateDebt,
+    SubmitInvoice, WallTime, rule,
 };
 
 use crate::ledger::attempt::check_same_bill;
@@ -23,7 +23,7 @@ use crate::ledger::money::{
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, UNCHANGED};
 
 /// Refuses a report that lists more than [`ENTRIES_MAX`] payments.
-pub(super) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
+pub(crate) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
     if report.counted.len() > ENTRIES_MAX {
         return Err(invalid("counted_payment_ids", "at most 64 ids"));
     }
@@ -144,7 +144,7 @@ pub(crate) fn report_row(
 }
 
 /// Whether the invoice was reported under the former name of this source.
-pub(super) fn has_renamed(cx: &Context, source: &SourceId, invoice: &Invoice) -> bool {
+pub(crate) fn has_renamed(cx: &Context, source: &SourceId, invoice: &Invoice) -> bool {
     let reported = invoice.extension.row.as_ref().map(|row| &row.source);
     cx.extension
         .sources
@@ -204,7 +204,7 @@ fn follow_row(
             append_fact(cx, invoice, FactKind::RowReported(row));
         }
         let what = AuditEvent::RowChanged { open };
-        cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        cx.audit_invoice(&invoice.id, what);
     });
     match reply {
         Reply::Submitted { unchanged: true } => Reply::Corrected,
@@ -253,7 +253,7 @@ pub(crate) fn check_source(invoice: &Invoice, source: &SourceId) -> Result<(), R
 ///
 /// In that case it refuses another customer or currency, and another amount while the invoice
 /// has credit notes.
-pub(super) fn follows_row(invoice: &Invoice, report: &ReportRow) -> Result<bool, Rejection> {
+pub(crate) fn follows_row(invoice: &Invoice, report: &ReportRow) -> Result<bool, Rejection> {
     let is_fixed = !is_untouched(invoice) || report.closed;
     let Some(known) = invoice.submission.as_ref().filter(|_| is_fixed) else {
         return Ok(false);
@@ -275,10 +275,7 @@ pub(super) fn follows_row(invoice: &Invoice, report: &ReportRow) -> Result<bool,
 /// says whether its payments cover it.
 fn row_after(invoice: &Invoice, report: &ReportRow, now: WallTime) -> Row {
     let known = invoice.extension.row.as_deref();
-    let submitted = invoice
-        .submission
-        .as_ref()
-        .map(|submission| submission.amount);
+    let submitted = invoice.stated_amount();
     let counted = counted_ids(report);
     let source = report.source.clone();
     let remainder = report.remainder;

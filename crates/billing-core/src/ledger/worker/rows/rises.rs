@@ -9,7 +9,7 @@ use billing_types::entry::Row;
 use billing_types::journal::{Fact, FactKind, Origin};
 use billing_types::limits::FACTS_MAX;
 use billing_types::rejection::invalid;
-use billing_types::{AmountMinor, AuditEvent, FencingToken, Rejection, Reply, ReportRise, Rise};
+use billing_types::{AmountMinor, AuditEvent, Rejection, Reply, ReportRise, Rise};
 
 use super::readings::accept_reading;
 use super::remainders::{check_bounds, check_source, counted_ids, follows_row};
@@ -63,7 +63,7 @@ pub(crate) fn report_rise(
             let what = AuditEvent::RowChanged {
                 open: rise.open.get(),
             };
-            cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+            cx.audit_invoice(&invoice.id, what);
             let asked = invoice.change().extension.rises_asked.get_or_insert(0);
             *asked = asked.saturating_add(1);
         }
