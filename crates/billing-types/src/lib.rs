@@ -4,7 +4,7 @@
 //! Start at [`Command`], [`Reply`] and [`Rejection`]. The rules are in `billing-leases` and
 //! `billing-core`, to which the paths below `ledger/` in these comments refer.
 
-pub mod addition;
+mod addition;
 pub mod audit;
 pub mod books;
 pub mod collection;
@@ -45,6 +45,7 @@ pub mod time_range;
 pub mod unnamed;
 mod unpaid_cause;
 
+pub use addition::Addition;
 pub use audit::{
     AuditEvent, AuditRecord, BrokenChain, CHAIN_START, ChainHash, PersonNeeded, chain_hash,
     verify_chain,
@@ -63,7 +64,7 @@ pub use debt::{
 };
 pub use entry::{Balance, EntryKind, EntryView, PayingCustomer, VoidReason};
 pub use ids::*;
-pub use journal::{DisputeStage, Doubt, EntryDate, OpenDispute};
+pub use journal::{DisputeStage, Doubt, EntryDate, Fact, FactKind, OpenDispute, Origin, Posting};
 pub use journal_view::{
     AcceptedAmount, ActionKind, JournalView, Movement, RuleChange, UndoWarning, UndoableAction,
 };
@@ -79,7 +80,7 @@ pub use own_payment::UnrecordedNews;
 pub use own_sum::OwnSum;
 pub use query::{InvoiceMovements, MovementFilter, PeekWork, Period, Workload};
 pub use refusal::{RefusalKind, refusal_kind};
-pub use rejection::{Bound, MembershipReason, Rejection};
+pub use rejection::{Bound, MembershipReason, Rejection, invalid};
 pub use reply::*;
 pub use row_question::{Rise, VoidRowAnswer};
 pub use snapshot::{BadSnapshot, Broken};

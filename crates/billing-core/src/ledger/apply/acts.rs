@@ -2,9 +2,9 @@
 //! seen it.
 
 use billing_account::Account;
-use billing_types::journal::Origin;
-use billing_types::rejection::invalid;
-use billing_types::{Act, Action, CorrectEntry, EntryDate, RecordMoney, Rejection, Reply};
+use billing_types::{
+    Act, Action, CorrectEntry, EntryDate, InvoiceId, Origin, RecordMoney, Rejection, Reply, invalid,
+};
 
 use crate::ledger::Ledger;
 use crate::ledger::collection::defer;
@@ -15,10 +15,8 @@ use crate::ledger::operator::{
     check_failed_refunds, check_late_return, resolve_charge, resolve_on,
 };
 use crate::ledger::own_charge::{answer_entry, check_look_up, give_up, reopen};
-use crate::ledger::record::{ActContext, Invoice};
-use crate::ledger::record::{Context, InvoiceHandle};
+use crate::ledger::record::{ActContext, Context, Invoice, InvoiceHandle};
 use crate::ledger::worker::{accept_repeats, accept_rise, confirm_due, state_total};
-use billing_types::InvoiceId;
 
 impl Ledger {
     /// Runs an operator's action, unless the invoice has changed since the operator has seen it.

@@ -4,9 +4,8 @@
 //! A reason that a command causes is announced with that command. Time and the absence of workers
 //! cause the others, so the leader looks for those and proposes `AnnounceNeeds`.
 
-use billing_types::addition::Addition;
 use billing_types::audit::NotedChange;
-use billing_types::{Collection, InvoiceId, PersonNeeded, PersonReason, Reply};
+use billing_types::{Addition, Collection, InvoiceId, PersonNeeded, PersonReason, Reply};
 
 use crate::ledger::Ledger;
 use crate::ledger::collection::{case_of, running_workers};

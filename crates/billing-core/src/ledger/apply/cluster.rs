@@ -4,11 +4,10 @@
 //! The *lost log* is the part of the Raft log after a backup, which a restore of that backup lacks.
 
 use billing_types::limits::{OLD_KEYS_MS, PROVIDERS_PAUSED_MAX, TOKEN_JUMP, TOKEN_MS_SHIFT};
-use billing_types::rejection::invalid;
 use billing_types::release::{BALANCES, TOTALS};
 use billing_types::{
     AllowCharges, AuditEvent, Bootstrap, BootstrapNamed, BootstrapWithin, Bound, ClusterTime,
-    Command, FencingToken, FinishUpgrade, PauseProvider, Rejection, Reply, Restore, rule,
+    Command, FencingToken, FinishUpgrade, PauseProvider, Rejection, Reply, Restore, invalid, rule,
 };
 
 use crate::ledger::Ledger;

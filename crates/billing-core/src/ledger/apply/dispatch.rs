@@ -1,9 +1,7 @@
 //! Passes each command to its rule, with the invoice that it names. Decides nothing itself.
 
-use billing_types::addition::Addition;
-use billing_types::journal::Origin;
 use billing_types::release::{Formats, JOURNAL};
-use billing_types::{Command, OwnCaller, Owner, Rejection, Reply, StateDebt};
+use billing_types::{Addition, Command, Origin, OwnCaller, Owner, Rejection, Reply, StateDebt};
 
 use super::cluster::{
     allow_charges, bootstrap_ledger, bootstrap_named, bootstrap_within, pause_charges,
@@ -31,6 +29,30 @@ use crate::ledger::worker::{
 };
 
 impl Ledger {
+    /// Runs one command under the rules of the release in use. Replies `RecordNeeded` instead if
+    /// the command names an archived invoice, so that the leader repeats it with the record.
+    pub(crate) fn run(&mut self, command: &Command) -> Result<Reply, Rejection> {
+        self.check_accepts(command)?;
+        self.format = self.format.max(Formats::of(command.min_release()).ledger);
+        if self.needs_record(command) {
+            return Ok(Reply::RecordNeeded);
+        }
+        if self.cx.release < JOURNAL {
+            return run_as_released(self, command);
+        }
+        let had_one_sum = self.cx.has(Addition::OneSum);
+        let result = self.run_and_note(command);
+        if !had_one_sum && self.cx.has(Addition::OneSum) {
+            convert_own_invoices(self);
+        }
+        self.cx.origin = Origin::Program;
+        self.cx.act = ActContext::default();
+        self.cx.evidence = None;
+        self.follow_versions();
+        self.follow_shared_payments();
+        result.map(|reply| self.add_next_call(command, reply))
+    }
+
     /// Runs a command, and notes what it says about the collection of its invoice. A command that
     /// leaves no audit record is a repeat, and says nothing new.
     fn run_and_note(&mut self, command: &Command) -> Result<Reply, Rejection> {
@@ -54,30 +76,6 @@ impl Ledger {
             }
         }
         Ok(reply)
-    }
-
-    /// Runs one command under the rules of the release in use. Replies `RecordNeeded` instead if
-    /// the command names an archived invoice, so that the leader repeats it with the record.
-    pub(crate) fn run(&mut self, command: &Command) -> Result<Reply, Rejection> {
-        self.check_accepts(command)?;
-        self.format = self.format.max(Formats::of(command.min_release()).ledger);
-        if self.needs_record(command) {
-            return Ok(Reply::RecordNeeded);
-        }
-        if self.cx.release < JOURNAL {
-            return run_as_released(self, command);
-        }
-        let had_one_sum = self.cx.has(Addition::OneSum);
-        let result = self.run_and_note(command);
-        if !had_one_sum && self.cx.has(Addition::OneSum) {
-            convert_own_invoices(self);
-        }
-        self.cx.origin = Origin::Program;
-        self.cx.act = ActContext::default();
-        self.cx.evidence = None;
-        self.follow_versions();
-        self.follow_shared_payments();
-        result.map(|reply| self.add_next_call(command, reply))
     }
 
     /// Passes a command to today's rule for it.

@@ -8,10 +8,9 @@
 
 use std::sync::Arc;
 
-use billing_types::addition::Addition;
 use billing_types::audit::NotedChange;
 use billing_types::event_view::{EventEntryView, EventInvoiceView};
-use billing_types::{InvoiceId, Reference};
+use billing_types::{Addition, InvoiceId, Reference};
 
 use crate::ledger::Ledger;
 use crate::ledger::own_charge::{all_entries, event_view_of};

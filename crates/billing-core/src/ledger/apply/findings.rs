@@ -11,8 +11,7 @@ use billing_types::limits::{
     FINDING_PAYMENTS_MAX, FINDINGS_MAX, FINDINGS_WITHOUT_INVOICE_MAX, UNCHARGED_ROWS_MAX,
     UNLISTED_FINDINGS_MAX,
 };
-use billing_types::rejection::invalid;
-use billing_types::{Rejection, Reply};
+use billing_types::{Rejection, Reply, invalid};
 
 use crate::ledger::Ledger;
 use crate::ledger::query::findings_of;

@@ -7,11 +7,10 @@ use billing_leases::Attempt;
 use billing_types::extension::LedgerExtension;
 use billing_types::{
     AmountMinor, AttemptNumber, AuditEvent, BeginCharge, ChargeAttempt, IdempotencyKey, InvoiceId,
-    InvoiceStatus, ProviderId, Rejection, Reply, Terms, rule,
+    InvoiceStatus, ProviderId, Rejection, Reply, Terms, invalid, rule,
 };
 
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
-use billing_types::rejection::invalid;
 
 /// The provider of [`Terms::manual`]. A person makes such a charge, so it counts as neither live
 /// nor test mode.
@@ -156,7 +155,7 @@ fn begun_reply(cx: &Context, invoice: &Invoice) -> Result<Reply, Rejection> {
 /// Returns how long until a look-up that finds no payment can end this attempt. The look-up
 /// must run under a lease that is granted after that time, by both the cluster time and the
 /// wall clock.
-pub(crate) fn look_up_in_ms(cx: &Context, attempt: &Attempt) -> u64 {
+fn look_up_in_ms(cx: &Context, attempt: &Attempt) -> u64 {
     let cluster = cx.scalars.now.ms_until(attempt.in_flight_until().plus(1));
     cluster.max(
         cx.wall_earliest()

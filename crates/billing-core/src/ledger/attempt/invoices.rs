@@ -2,8 +2,9 @@
 //!
 //! An invoice's *phase* is its status without regard to leases and attempts: see [`Phase`].
 
-use billing_types::addition::Addition;
-use billing_types::{AuditEvent, Rejection, Reply, ReviewReason, SubmitInvoice, WallTime};
+use billing_types::{
+    Addition, AuditEvent, Rejection, Reply, ReviewReason, SubmitInvoice, WallTime,
+};
 
 use super::payments::close_object;
 use crate::ledger::lease::end_lease_by_command;

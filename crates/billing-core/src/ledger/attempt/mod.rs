@@ -21,7 +21,7 @@ mod unsent;
 
 pub(super) use attempts::{
     MANUAL, add_open_attempt, allows_mode, check_charges_allowed, check_key, check_not_paused,
-    check_own_charges_allowed, note_mode, open_attempt, open_attempt_view, own_key,
+    check_own_charges_allowed, closing, note_mode, open_attempt, open_attempt_view, own_key,
     own_look_up_in_ms, take_over,
 };
 pub(super) use causes::{cause_of_code, decline_cause};
@@ -29,8 +29,8 @@ pub(super) use ends::{
     NextAttempt, end_request, keep_wait, record_decline, waits_for_object, withdraw_outdated,
 };
 pub(super) use invoices::{
-    check_not_charged, check_same_bill, close_invoice, put_in_review, review_if_unanswered,
-    store_submission,
+    check_not_charged, check_same_bill, close_invoice, put_in_review, reopen_invoice,
+    review_if_unanswered, store_submission,
 };
 pub(super) use payments::{
     ReportedAttempt, attempt_paid_by, close_object, is_held_by, pin_amounts, return_to_own_attempt,
@@ -40,6 +40,3 @@ pub(super) use unsent::{
     awaits_look_up_to_cancel, is_suspended_for_look_up, note_new_payer, reopen_unsent,
     unsent_attempt, withdraw_unsent,
 };
-
-pub(super) use attempts::closing;
-pub(super) use invoices::reopen_invoice;

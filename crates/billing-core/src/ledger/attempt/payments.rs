@@ -2,9 +2,10 @@
 //! objects that workers must cancel. Decides nothing about the balance.
 
 use billing_leases::{Attempt, Proof};
-use billing_types::addition::Addition;
 use billing_types::limits::STRUCK_KEPT_MAX;
-use billing_types::{AmountMinor, AttemptNumber, Evidence, FencingToken, Reference, rule};
+use billing_types::{
+    Addition, AmountMinor, AttemptNumber, Evidence, FencingToken, Reference, rule,
+};
 
 use crate::ledger::record::{Charge, Context, Invoice, InvoiceHandle};
 

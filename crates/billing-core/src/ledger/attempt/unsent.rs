@@ -4,9 +4,8 @@
 //! attempt ends all the same, so that its invoice can be cancelled, corrected or deferred.
 
 use billing_leases::{Attempt, Proof};
-use billing_types::addition::Addition;
 use billing_types::{
-    AttemptNumber, AttemptState, AuditEvent, ClusterTime, Detail, FencingToken, rule,
+    Addition, AttemptNumber, AttemptState, AuditEvent, ClusterTime, Detail, FencingToken, rule,
 };
 
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};

@@ -3,7 +3,6 @@
 //! depends on it.
 
 use billing_leases::Attempt;
-use billing_types::addition::Addition;
 use billing_types::limits::{
     APPLICATION_AWAITED_MS, BEGINS_REFUSED_MS, OTHER_PAYMENT_AWAITED_MS, PENDING_OVERDUE_MS,
     REQUEST_DECLINES_MAX, STALLED_AFTER_MS,
@@ -12,7 +11,8 @@ use billing_types::order::{Order, OrderStage};
 use billing_types::own_charge::{BeginRefusal, RefusedBegins};
 use billing_types::own_payment::{Pending, TrackedPayment};
 use billing_types::{
-    Collection, FencingToken, InvoiceStatus, PersonReason, StopReason, UnpaidCause, WallTime,
+    Addition, Collection, FencingToken, InvoiceStatus, PersonReason, StopReason, UnpaidCause,
+    WallTime,
 };
 
 use super::deferrals::own_due_at;

@@ -2,10 +2,8 @@
 //!
 //! Claims and every kind of begin read that day beside the due date, so old workers obey it too.
 
-use billing_types::addition::Addition;
 use billing_types::limits::{DEFERRAL_DAYS_MAX, DEFERRAL_NOTE_BYTES_MAX};
-use billing_types::rejection::invalid;
-use billing_types::{Day, Deferral, Rejection, Reply, WallTime};
+use billing_types::{Addition, Day, Deferral, Rejection, Reply, WallTime, invalid};
 
 use crate::ledger::attempt::end_request;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};

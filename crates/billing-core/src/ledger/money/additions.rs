@@ -1,7 +1,7 @@
 //! The places at which the money rules of later releases leave those of release 5. Each is one
 //! named branch, so that the rules themselves ask for no release.
 
-use billing_types::addition::Addition;
+use billing_types::Addition;
 
 use crate::ledger::record::{Context, InvoiceHandle};
 

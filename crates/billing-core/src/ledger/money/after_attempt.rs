@@ -6,8 +6,7 @@ use billing_types::order::{Order, OrderStage};
 use billing_types::{AttemptState, AuditEvent, Owner, RetryInMs, ReviewReason, UnpaidCause, rule};
 
 use super::journal::open_journal;
-use crate::ledger::attempt::reopen_invoice;
-use crate::ledger::attempt::{close_invoice, decline_cause, put_in_review};
+use crate::ledger::attempt::{close_invoice, decline_cause, put_in_review, reopen_invoice};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// Whether a dispute, a strike, an operator's "not charged" or its row has left every restart

@@ -5,9 +5,9 @@
 //! have.
 
 use billing_account::{Account, Line};
-use billing_types::journal::{FactKind, Origin};
-use billing_types::rejection::invalid;
-use billing_types::{Awaited, Doubt, RecordEntry, Reference, Rejection, Reply, rule};
+use billing_types::{
+    Awaited, Doubt, FactKind, Origin, RecordEntry, Reference, Rejection, Reply, invalid, rule,
+};
 
 use super::change::{append_facts, change_money};
 use super::entries::{check_entry, record_entry, record_kind};

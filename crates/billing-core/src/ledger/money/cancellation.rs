@@ -4,12 +4,10 @@ use std::sync::Arc;
 
 use billing_account::Account;
 use billing_leases::Attempt;
-use billing_types::addition::Addition;
 use billing_types::entry::Closing;
-use billing_types::journal::FactKind;
 use billing_types::{
-    AttemptNumber, AttemptState, AuditEvent, Awaited, CancelDebt, FencingToken, Rejection, Reply,
-    ReviewReason, StopReason,
+    Addition, AttemptNumber, AttemptState, AuditEvent, Awaited, CancelDebt, FactKind, FencingToken,
+    Rejection, Reply, ReviewReason, StopReason,
 };
 
 use super::additions::cancels_credited;
@@ -17,9 +15,8 @@ use super::journal::{append_fact, follow_journal, open_journal};
 use super::one_sum::adopt_one_sum;
 use super::status::{MoneyChangeCause, decide_status, review_reason, suspend_schedule};
 use super::waivers::{asks_about_cancellation, give_up_with_cancellation};
-use crate::ledger::attempt::closing;
 use crate::ledger::attempt::{
-    awaits_look_up_to_cancel, check_not_charged, close_object, review_if_unanswered,
+    awaits_look_up_to_cancel, check_not_charged, close_object, closing, review_if_unanswered,
     withdraw_unsent,
 };
 use crate::ledger::lease::end_lease_by_command;

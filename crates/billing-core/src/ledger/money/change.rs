@@ -2,14 +2,14 @@
 //! its provider object is marked for cancellation, and the balance decides the status.
 
 use billing_account::{Account, Question};
-use billing_types::addition::Addition;
-use billing_types::journal::{Fact, FactKind};
 use billing_types::limits::CORRECTION_GRACE_MS;
-use billing_types::{AuditEvent, LostChangeKind, OwnDebt, Rejection, Reply, rule};
+use billing_types::{
+    Addition, AuditEvent, Fact, FactKind, LostChangeKind, OwnDebt, Rejection, Reply, rule,
+};
 
 use super::after_attempt::{after_attempt, forget_amount_refusals};
 use super::early_entries::match_early_entries;
-use super::journal::{append_fact, follow_journal, open_journal};
+use super::journal::{append_by_ledger, append_fact, follow_journal, open_journal};
 use super::one_sum::{adopt_one_sum, lacks_one_sum};
 use super::payers::{answer_payer_questions, asks_about_payer};
 use super::status::{
@@ -17,7 +17,6 @@ use super::status::{
     needs_operator, review_reason,
 };
 use crate::ledger::attempt::{close_invoice, close_object, end_request, withdraw_outdated};
-use crate::ledger::money::append_by_ledger;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// Lets a cancelled invoice need a person if a loss has lowered what it keeps. `account` is that

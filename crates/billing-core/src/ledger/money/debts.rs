@@ -3,11 +3,10 @@
 //! newer one. Each version is a *statement*. See docs/internals/debts.md.
 
 use billing_account::Question;
-use billing_types::journal::FactKind;
 use billing_types::limits::FORMER_PAYERS_MAX;
-use billing_types::rejection::invalid;
 use billing_types::{
-    CustomerId, FormerPayer, Owner, Rejection, Reply, StateDebt, Stated, StopReason, SubmitInvoice,
+    CustomerId, FactKind, FormerPayer, Owner, Rejection, Reply, StateDebt, Stated, StopReason,
+    SubmitInvoice, invalid,
 };
 
 use super::after_attempt::forget_amount_refusals;

@@ -1,10 +1,9 @@
 //! An operator's answers to the account's questions. Each is a fact, and changes no other fact.
 
 use billing_account::{Account, Line, Question};
-use billing_types::journal::{FactKind, Origin};
-use billing_types::rejection::invalid;
 use billing_types::{
-    AuditEvent, Charged, FencingToken, Reference, Rejection, Reply, ResolveCharge,
+    AuditEvent, Charged, FactKind, FencingToken, Origin, Reference, Rejection, Reply,
+    ResolveCharge, invalid,
 };
 
 use super::additions::keeps_each_late_payment;

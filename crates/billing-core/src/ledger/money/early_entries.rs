@@ -1,11 +1,9 @@
 //! Compares the entries that have arrived before their invoice with its debt, once that is stated.
 
 use billing_account::{Account, Line};
-use billing_types::journal::{FactKind, Posting};
-use billing_types::{AmountMinor, Awaited, Doubt, EntryKind, Owner};
+use billing_types::{AmountMinor, Awaited, Doubt, EntryKind, FactKind, Owner, Posting};
 
-use super::journal::{new_fact, note_money_in};
-use crate::ledger::money::append_by_ledger;
+use super::journal::{append_by_ledger, new_fact, note_money_in};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Compares the entries that arrived early with the debt that is now stated. Gives an amount to

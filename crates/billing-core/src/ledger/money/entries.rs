@@ -3,12 +3,10 @@
 
 use billing_account::{Account, Line, Question};
 use billing_types::entry::Row;
-use billing_types::journal::{FactKind, Origin, Posting};
-use billing_types::rejection::invalid;
 use billing_types::{
-    AmountMinor, AttemptNumber, AttemptState, AuditEvent, Charged, Doubt, EntryKind, FencingToken,
-    MarkInvoicePaid, Money, Owner, RecordEntry, Reference, Rejection, Reply, ReviewReason, Stated,
-    VoidReason,
+    AmountMinor, AttemptNumber, AttemptState, AuditEvent, Charged, Doubt, EntryKind, FactKind,
+    FencingToken, MarkInvoicePaid, Money, Origin, Owner, Posting, RecordEntry, Reference,
+    Rejection, Reply, ReviewReason, Stated, VoidReason, invalid,
 };
 
 use super::additions::takes_totals;

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use billing_account::{Account, is_correction};
-use billing_types::journal::{Fact, FactKind, Origin, Posting};
 use billing_types::limits::{ENTRIES_MAX, FACTS_MAX, FACTS_RESERVED, STRUCK_KEPT_MAX};
 use billing_types::order::SuspendedSchedule;
-use billing_types::rejection::invalid;
 use billing_types::{
-    Alarm, AmountMinor, AuditEvent, Bound, EntryDate, Evidence, FencingToken, InvoiceId,
-    RecordEntry, Reference, Rejection, ReviewReason, VoidReason,
+    Alarm, AmountMinor, AuditEvent, Bound, EntryDate, Evidence, Fact, FactKind, FencingToken,
+    InvoiceId, Origin, Posting, RecordEntry, Reference, Rejection, ReviewReason, VoidReason,
+    invalid,
 };
 
 use super::additions::note_correction;

@@ -9,7 +9,7 @@
 //! - `debts.rs` states and corrects debts. `awaited.rs` keeps what arrives before its debt.
 //! - `entries.rs`: payments, transfers and credit notes. `returns.rs`: refunds and disputes.
 //! - `cancellation.rs`, `requeue.rs`, `decisions.rs` and `undo.rs`: an operator's decisions.
-//! - `second_ids.rs`, `doubts.rs`, `unrecorded.rs` and `unchecked.rs` add what an own invoice needs.
+//! - `second_ids.rs`, `doubts.rs` and `unchecked.rs` add what an own invoice needs.
 //!
 //! They all append through `journal.rs`, inside of `change_money` in `change.rs`. That runs the rest:
 //! - `one_sum.rs` and `waivers.rs` keep the one sum of an own invoice.
@@ -42,7 +42,6 @@ mod second_ids;
 mod status;
 mod unchecked;
 mod undo;
-mod unrecorded;
 mod waivers;
 
 pub(super) use additions::takes_totals;
@@ -54,23 +53,24 @@ pub(super) use awaited::{admit_early_entries, confirm_early_entry, record_early}
 pub(super) use cancellation::{cancel_debt, cancel_invoice, needs_withdrawal, withdraw_invoice};
 pub(super) use change::{adopt_one_sum_for_version, append_facts, change_money, follow_one_sum};
 pub(super) use debts::{
-    apply_statement, check_no_running_payment, check_owner, is_untouched, state_debt,
-    state_open_amount, store_correction, submit_invoice,
+    apply_statement, check_no_running_payment, check_owner, former_payers_after, is_untouched,
+    state_debt, state_open_amount, store_correction, submit_invoice,
 };
 pub(super) use decisions::{
     accept_new_rules, accept_other_customer, accept_payments, explain_refund, resolve_struck,
 };
 pub(super) use doubts::{
-    BackKind, Direction, dates_of_return, direction_of, doubt_money_back, doubt_unclear_reversal,
-    has_assumed_date, store_return_dates, suspect_reversal, twins,
+    BackKind, Direction, check_news_recorded, dates_of_return, direction_of, doubt_money_back,
+    doubt_unclear_reversal, has_assumed_date, has_money_back_of, kind_of_money_back,
+    open_unrecorded_news, store_return_dates, suspect_reversal, twins,
 };
 pub(super) use entries::{
     check_entry, doubt_after_lowering, mark_paid, record_doubted_money_in, record_entry,
     record_money_in, record_outcome,
 };
 pub(super) use journal::{
-    append_fact, append_from, audit_entry, check_entry_limit, check_facts, check_room, new_fact,
-    open_journal, posting_of, raise_alarm,
+    append_by_ledger, append_fact, append_from, audit_entry, check_entry_limit, check_facts,
+    check_room, new_fact, open_journal, posting_of, raise_alarm,
 };
 pub(super) use next_step::{
     step, step_about_entry, step_about_lost_change, step_about_overpayment, step_outside_review,
@@ -87,11 +87,4 @@ pub(super) use second_ids::{asks_about_second_id, derived_id};
 pub(super) use status::{MoneyChangeCause, decide_by_balance, needs_review, review_reason};
 pub(super) use unchecked::{note_payments_checked, note_unchecked_from, note_unchecked_payment};
 pub(super) use undo::{audit_correction, correct_entry, strike_entry, undo_action};
-pub(super) use unrecorded::{
-    check_news_recorded, has_money_back_of, kind_of_money_back, open_unrecorded_news,
-};
 pub(super) use waivers::waiver;
-
-pub(super) use debts::former_payers_after;
-
-pub(super) use journal::append_by_ledger;

@@ -1,14 +1,11 @@
 //! Marks the journal of an own invoice, from where on it has one sum. See docs/internals/own-sum.md.
 
 use billing_account::{Account, Question};
-use billing_types::EntryKind;
-use billing_types::addition::Addition;
-use billing_types::journal::{Fact, FactKind, Origin};
+use billing_types::{Addition, EntryKind, Fact, FactKind, Origin};
 
-use super::journal::{new_fact, open_journal};
+use super::journal::{append_by_ledger, new_fact, open_journal};
 use super::older::one_sum::{count_accepted_version, count_waiting_total};
 use super::waivers::{add_waiver, explain_refunds};
-use crate::ledger::money::append_by_ledger;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 pub(super) fn lacks_one_sum(cx: &Context, invoice: &Invoice) -> bool {

@@ -5,9 +5,9 @@
 //! other shop must not lower Ana's 80. But Ben may also be her employer, so only a person knows.
 
 use billing_account::{Account, Line};
-use billing_types::journal::{Fact, FactKind, Origin};
 use billing_types::{
-    AuditEvent, Evidence, FencingToken, PayingCustomer, RecordCustomerPayment, Reference,
+    AuditEvent, Evidence, Fact, FactKind, FencingToken, Origin, PayingCustomer,
+    RecordCustomerPayment, Reference,
 };
 
 use super::journal::{append_from, audit_entry, note_money_in};

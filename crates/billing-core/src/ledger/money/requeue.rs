@@ -1,18 +1,16 @@
 //! Lets an invoice be charged again, or sooner, on a person's word.
 
 use billing_account::{Account, Question};
-use billing_types::journal::FactKind;
 use billing_types::order::BeforeCustomer;
-use billing_types::rejection::invalid;
 use billing_types::{
-    AmountMinor, AuditEvent, ClusterTime, Owner, Rejection, Reply, RequeueInvoice, RetryInvoice,
-    Rise, StopReason, rule,
+    AmountMinor, AuditEvent, ClusterTime, FactKind, Owner, Rejection, Reply, RequeueInvoice,
+    RetryInvoice, Rise, StopReason, invalid, rule,
 };
 
 use super::change::append_facts;
+use super::doubts::check_news_recorded;
 use super::journal::{append_fact, check_room, follow_journal, new_fact, open_journal};
 use super::status::{MoneyChangeCause, review_reason};
-use super::unrecorded::check_news_recorded;
 use crate::ledger::attempt::{check_not_charged, review_if_unanswered};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 

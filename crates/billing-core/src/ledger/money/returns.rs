@@ -1,12 +1,10 @@
 //! Records the money that goes back from a payment, and what reverses that. Each is a fact in the journal.
 
 use billing_account::{Account, Line};
-use billing_types::addition::Addition;
-use billing_types::journal::{Fact, FactKind, Origin, Posting};
-use billing_types::rejection::invalid;
 use billing_types::{
-    AmountMinor, AuditEvent, Detail, DisputeStage, Doubt, EntryKind, Evidence, InvoiceStatus,
-    Money, PaymentNews, RecordEntry, Reference, Rejection, Reply, ReportOnPayment, VoidReason,
+    Addition, AmountMinor, AuditEvent, Detail, DisputeStage, Doubt, EntryKind, Evidence, Fact,
+    FactKind, InvoiceStatus, Money, Origin, PaymentNews, Posting, RecordEntry, Reference,
+    Rejection, Reply, ReportOnPayment, VoidReason, invalid,
 };
 
 use super::change::change_money;

@@ -4,11 +4,10 @@
 use std::borrow::Cow;
 
 use billing_leases::{Attempt, Proof};
-use billing_types::addition::Addition;
-use billing_types::journal::{FactKind, Posting};
 use billing_types::own_charge::PaymentAlias;
 use billing_types::{
-    AttemptNumber, Doubt, EntryKind, IdempotencyKey, RecordEntry, Reference, Rejection, Reply, rule,
+    Addition, AttemptNumber, Doubt, EntryKind, FactKind, IdempotencyKey, Posting, RecordEntry,
+    Reference, Rejection, Reply, rule,
 };
 
 use super::change::change_money;

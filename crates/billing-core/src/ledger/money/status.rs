@@ -2,18 +2,16 @@
 
 use billing_account::{Account, Question};
 use billing_types::debt::ROW_CLOSED;
-use billing_types::journal::FactKind;
 use billing_types::order::{OrderStage, SuspendedSchedule};
-use billing_types::{AuditEvent, Evidence, ReviewReason, UnpaidCause, rule};
+use billing_types::{AuditEvent, Evidence, FactKind, ReviewReason, UnpaidCause, rule};
 
 use super::additions::count_excess_alarm;
-use super::journal::{is_declined_for_good, new_fact, raise_alarm};
+use super::journal::{append_by_ledger, is_declined_for_good, new_fact, raise_alarm};
 use super::older::status::{MoneyChangeCauseV4, decide_by_balance_v4};
-use crate::ledger::attempt::reopen_invoice;
 use crate::ledger::attempt::{
-    close_invoice, is_suspended_for_look_up, put_in_review, review_if_unanswered, withdraw_unsent,
+    close_invoice, is_suspended_for_look_up, put_in_review, reopen_invoice, review_if_unanswered,
+    withdraw_unsent,
 };
-use crate::ledger::money::append_by_ledger;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// The cause of a change in an invoice's money.

@@ -1,8 +1,7 @@
 //! Remembers which audit records have own payments whose ids the leader has not checked. `apply`
 //! compares no ids itself, because it reads no archive.
 
-use billing_types::addition::Addition;
-use billing_types::{AuditEvent, Evidence, Reference, Reply};
+use billing_types::{Addition, AuditEvent, Evidence, Reference, Reply};
 
 use crate::ledger::record::{Context, Invoice};
 use crate::payment_check::UncheckedPayments;

@@ -5,11 +5,10 @@
 //! - A *strike* voids any entry. It gives the sums of an undo, but starts no charge.
 
 use billing_account::{Account, Line};
-use billing_types::journal::{Fact, FactKind, Origin};
-use billing_types::rejection::invalid;
 use billing_types::{
-    ActionKind, AmountMinor, AuditEvent, CorrectEntry, EntryDate, EntryKind, Evidence, Reference,
-    Rejection, Reply, StrikePayment, UndoAction, UndoWarning, UndoableAction,
+    ActionKind, AmountMinor, AuditEvent, CorrectEntry, EntryDate, EntryKind, Evidence, Fact,
+    FactKind, Origin, Reference, Rejection, Reply, StrikePayment, UndoAction, UndoWarning,
+    UndoableAction, invalid,
 };
 
 use super::additions::corrects_guessed_amounts;

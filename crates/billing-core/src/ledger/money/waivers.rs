@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use billing_account::{Account, Line, Returned};
-use billing_types::Reference;
-use billing_types::journal::{Fact, FactKind, Origin, Waiver};
+use billing_types::journal::Waiver;
+use billing_types::{Fact, FactKind, Origin, Reference};
 
-use super::journal::{new_fact, open_journal};
-use crate::ledger::money::append_by_ledger;
+use super::journal::{append_by_ledger, new_fact, open_journal};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Records what the invoice's cancellation gives up: all that is open.

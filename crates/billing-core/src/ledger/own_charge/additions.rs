@@ -1,9 +1,7 @@
 //! The places at which releases 6 and 7 leave today's rules for own charges. Each is one named
 //! branch. Rejections and reasons are part of a replay, so their words must not change either.
 
-use billing_types::addition::Addition;
-use billing_types::rejection::invalid;
-use billing_types::{AmountMinor, Doubt, MoneyBack, Reference, Rejection};
+use billing_types::{Addition, AmountMinor, Doubt, MoneyBack, Reference, Rejection, invalid};
 
 use crate::ledger::money::BackKind;
 use crate::ledger::record::{Context, Invoice};

@@ -2,14 +2,12 @@
 //! person has ended it, and a holder's late report shows that it may have charged after all.
 
 use billing_leases::{Attempt, Proof};
-use billing_types::addition::Addition;
 use billing_types::{
-    AttemptNumber, AttemptState, AuditEvent, Evidence, FencingToken, OwnRetry, Resolution,
-    RetryInMs, ReviewReason,
+    Addition, AttemptNumber, AttemptState, AuditEvent, Evidence, FencingToken, OwnRetry,
+    Resolution, RetryInMs, ReviewReason,
 };
 
-use crate::ledger::attempt::NextAttempt;
-use crate::ledger::attempt::reopen_invoice;
+use crate::ledger::attempt::{NextAttempt, reopen_invoice};
 use crate::ledger::money::{end_without_charge, reopen_contradicted_attempt};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, backoff_ms};
 

@@ -2,9 +2,8 @@
 //! advice: an earlier or a later call is as safe. Changes nothing.
 
 use billing_leases::Attempt;
-use billing_types::addition::Addition;
 use billing_types::limits::CALL_AGAIN_MS_MAX;
-use billing_types::{OwnChargeState, WallTime};
+use billing_types::{Addition, OwnChargeState, WallTime};
 
 use crate::ledger::collection::needs_person;
 use crate::ledger::record::{Context, Invoice};

@@ -1,15 +1,14 @@
 //! Says why an application may not charge an invoice now, and which invoices are its own.
 
 use billing_leases::Attempt;
-use billing_types::rejection::invalid;
 use billing_types::{
     AttemptState, FencingToken, OwnChargeState, Owner, Rejection, Reply, ReviewReason, StopReason,
+    invalid,
 };
 
 use super::invoice::versions::{follow_version, reply_with};
-use crate::ledger::attempt::reopen_invoice;
 use crate::ledger::attempt::{
-    check_own_charges_allowed, own_key, own_look_up_in_ms, review_if_unanswered,
+    check_own_charges_allowed, own_key, own_look_up_in_ms, reopen_invoice, review_if_unanswered,
 };
 use crate::ledger::collection::own_due_at;
 use crate::ledger::lease::lease_view;

@@ -1,7 +1,7 @@
 //! Answers reads. Nothing here changes the replicated state.
 //!
-//! - `reads.rs` returns single invoices, pages of invoices, counts and the audit log. `archived.rs` does
-//!   the same for a record from the disk, and `newest.rs` lists the newest invoices.
+//! - `reads.rs` returns single invoices, pages of invoices, counts and the audit log.
+//!   `newest.rs` lists the newest invoices.
 //! - `own_charge.rs` returns what an application and the leader ask about own charges.
 //! - `money.rs` and `next_step.rs` say what readers see of an invoice's money, and what a person must do.
 //!   `older.rs` does so for a record of releases 1 to 4.
@@ -9,7 +9,6 @@
 //! - `report.rs`, `period.rs`, `ages.rs` and `workload.rs` return the sums of the whole ledger.
 
 mod ages;
-mod archived;
 mod collection;
 mod money;
 mod newest;

@@ -2,12 +2,11 @@
 //! operator can undo. These also depend on the invoices that share a payment with it.
 
 use billing_account::{Account, Line, Question, standing_facts};
-use billing_types::addition::Addition;
-use billing_types::journal::{Fact, FactKind, Origin};
 use billing_types::release::JOURNAL;
 use billing_types::{
-    ActionKind, Balance, EntryKind, EntryView, InvoiceId, InvoiceNextStep, JournalView,
-    NextStepKind, Reference, StopReason, UndoWarning, UndoableAction, VoidReason, rule,
+    ActionKind, Addition, Balance, EntryKind, EntryView, Fact, FactKind, InvoiceId,
+    InvoiceNextStep, JournalView, NextStepKind, Origin, Reference, StopReason, UndoWarning,
+    UndoableAction, VoidReason, rule,
 };
 
 use super::older::{next_step_v4, stop_reason_v4};

@@ -4,10 +4,9 @@ use std::borrow::Cow;
 
 use billing_leases::Attempt;
 use billing_types::event_view::EventInvoiceView;
-use billing_types::journal::FactKind;
 use billing_types::{
-    BeginOwnCharge, EntryKind, IdempotencyKey, InvoiceId, OwnInvoiceView, Reference, Rejection,
-    UnpaidCause, WallTime,
+    BeginOwnCharge, EntryKind, FactKind, IdempotencyKey, InvoiceId, OwnInvoiceView, Reference,
+    Rejection, UnpaidCause, WallTime,
 };
 
 use crate::ledger::Ledger;

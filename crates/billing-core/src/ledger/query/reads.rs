@@ -2,14 +2,14 @@
 
 use std::borrow::Cow;
 
-use billing_types::addition::Addition;
 use billing_types::command::finding::{ComparedSide, Finding};
 use billing_types::limits::{ALL_PROVIDERS, PAGE_MAX};
 use billing_types::{
-    Actor, AuditEvent, AuditRecord, Bill, ChainHash, ClusterTime, CollectionView, Currency,
-    CustomerId, Detail, Evidence, FencingToken, HolderId, IdempotencyKey, InvoiceId, InvoiceStatus,
-    InvoiceView, LeaseEvents, LeaseView, LedgerId, ObjectToClose, ProviderAccount, ProviderId,
-    Reference, RegisteredSource, Rejection, ScanPage, SessionId, SessionView, SourceId, WallTime,
+    Actor, Addition, AuditEvent, AuditRecord, Bill, ChainHash, ClusterTime, CollectionView,
+    Currency, CustomerId, Detail, Evidence, FencingToken, HolderId, IdempotencyKey, InvoiceId,
+    InvoiceStatus, InvoiceView, LeaseEvents, LeaseView, LedgerId, ObjectToClose, ProviderAccount,
+    ProviderId, Reference, RegisteredSource, Rejection, ScanPage, SessionId, SessionView, SourceId,
+    WallTime,
 };
 
 use super::money::money_view;
@@ -19,7 +19,7 @@ use crate::ledger::collection::{case_of, running_workers};
 use crate::ledger::lease::lease_view;
 use crate::ledger::own_charge::own_charge_view;
 use crate::ledger::record::{Context, Invoice, Phase};
-use crate::ledger::tables::{Group, Listing, SearchKey, is_listed};
+use crate::ledger::tables::{Group, Listing, SearchKey, is_listed, unpack};
 use crate::ledger::worker::{
     awaits_new_method, has_payments_query, order_view, shows_closed_row, step_about_repeats,
 };
@@ -67,7 +67,7 @@ impl InvoiceFilter {
 
     /// Whether the invoice matches every field that is set. The record of a removed debt, which
     /// keeps only an attempt number, never matches.
-    pub(super) fn matches(&self, invoice: &Invoice) -> bool {
+    fn matches(&self, invoice: &Invoice) -> bool {
         let customer = invoice
             .submission
             .as_ref()
@@ -652,4 +652,20 @@ fn collection_view(cx: &Context, invoice: &Invoice) -> Option<CollectionView> {
         view.failed_refunds = invoice.extension.failed_refunds.clone().unwrap_or_default();
         view
     })
+}
+
+impl Ledger {
+    /// Returns an archived record as clients see it. None: it only keeps early news, or the bytes are
+    /// no archived record.
+    #[must_use]
+    pub fn archived_view(&self, record: &[u8]) -> Option<InvoiceView> {
+        self.archived_if(&InvoiceFilter::default(), record)
+    }
+
+    /// Like [`Ledger::archived_view`], and None if the invoice does not match the filter.
+    #[must_use]
+    pub fn archived_if(&self, filter: &InvoiceFilter, record: &[u8]) -> Option<InvoiceView> {
+        let invoice = unpack(record).filter(|invoice| filter.matches(invoice))?;
+        Some(self.view(&invoice))
+    }
 }

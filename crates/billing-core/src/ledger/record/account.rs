@@ -6,8 +6,9 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use billing_account::{Account, OtherMoneyChange, movements, other_money_changes};
-use billing_types::journal::{Fact, FactKind};
-use billing_types::{AmountMinor, Balance, Currency, EntryView, Movement, ReviewReason};
+use billing_types::{
+    AmountMinor, Balance, Currency, EntryView, Fact, FactKind, Movement, ReviewReason,
+};
 
 use super::state::{Invoice, Phase, implied_fact};
 

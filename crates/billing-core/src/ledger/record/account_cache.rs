@@ -3,8 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use billing_account::Account;
-use billing_types::Currency;
-use billing_types::journal::Fact;
+use billing_types::{Currency, Fact};
 
 /// One result of [`Account::new`], with its arguments. A read compares the arguments, so a missed
 /// [`AccountCache::clear`] costs time, and never gives an outdated sum.

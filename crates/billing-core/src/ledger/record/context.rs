@@ -4,10 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use billing_leases::{Now, SessionTable, Settings};
-use billing_types::addition::Addition;
 use billing_types::audit::RecordFields;
 use billing_types::extension::LedgerExtension;
-use billing_types::journal::Origin;
 use billing_types::limits::{
     ANSWERS_KEPT_MAX, AUDIT_CHUNK_RECORDS, AUDIT_RECORDS_MAX, DOUBT_BACKOFF_MS_MAX,
     DOUBT_BACKOFF_MS_MIN, LEASES_PER_SESSION_MAX, RETRIES_MAX, RETRY_BACKOFF_MS_MAX,
@@ -15,8 +13,9 @@ use billing_types::limits::{
     WAITERS_PER_SESSION_MAX,
 };
 use billing_types::{
-    Actor, Alarm, AttemptNumber, AuditEvent, ClusterTime, Day, Detail, Evidence, FencingToken,
-    IdempotencyKey, InvoiceId, LedgerId, ProviderId, Reference, TtlMs, WallTime, rule,
+    Actor, Addition, Alarm, AttemptNumber, AuditEvent, ClusterTime, Day, Detail, Evidence,
+    FencingToken, IdempotencyKey, InvoiceId, LedgerId, Origin, ProviderId, Reference, TtlMs,
+    WallTime, rule,
 };
 use serde::{Deserialize, Serialize};
 

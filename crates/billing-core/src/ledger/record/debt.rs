@@ -1,13 +1,12 @@
 //! What an invoice stores about its debt: its owner, its versions, and from when it is due.
 
 use billing_types::{
-    Awaited, InvoiceId, OwnDebt, Owner, Priority, Stated, SubmitInvoice, WallTime,
+    AmountMinor, Awaited, InvoiceId, OwnDebt, Owner, Priority, Rejection, Stated, SubmitInvoice,
+    WallTime,
 };
 
 use super::invoice_handle::InvoiceHandle;
 use super::state::{Invoice, Phase};
-use billing_types::AmountMinor;
-use billing_types::Rejection;
 
 impl Invoice {
     /// Returns the amount of the newest statement, or None if the invoice was never submitted.

@@ -7,8 +7,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use billing_leases::{HostFields, Slot};
-use billing_types::addition::Addition;
-use billing_types::{InvoiceId, Rejection, Reply};
+use billing_types::{Addition, InvoiceId, Rejection, Reply};
 
 use super::context::Context;
 use super::state::{Invoice, Phase};

@@ -2,10 +2,8 @@
 
 use billing_account::standing_facts;
 use billing_leases::{Attempt, Proof};
-use billing_types::journal::FactKind;
 use billing_types::own_payment::{Pending, TrackedPayment};
-use billing_types::rejection::invalid;
-use billing_types::{AttemptNumber, Reference, Rejection, rule};
+use billing_types::{AttemptNumber, FactKind, Reference, Rejection, invalid, rule};
 
 use super::state::Invoice;
 

@@ -3,8 +3,10 @@
 
 use billing_account::{Account, standing_facts};
 use billing_types::books::Books;
-use billing_types::journal::{Fact, FactKind, Origin};
-use billing_types::{AcceptedAmount, AmountMinor, Reference, Rise, RowReading, RowTotal, rule};
+use billing_types::{
+    AcceptedAmount, AmountMinor, Fact, FactKind, Origin, Reference, Rise, RowReading, RowTotal,
+    rule,
+};
 
 use super::state::Invoice;
 

@@ -1,10 +1,9 @@
 //! Reads and changes an invoice's part in shared payments.
 
-use billing_types::debt::Sharing;
+use billing_types::debt::{SharedPayment, Sharing};
 use billing_types::{InvoiceId, Reference};
 
 use super::state::Invoice;
-use billing_types::debt::SharedPayment;
 
 /// The invoice on which a payment is recorded, and the payment's id.
 pub(crate) type RecordedPayment = (InvoiceId, Reference);

@@ -7,11 +7,10 @@ use std::sync::Arc;
 
 use billing_leases::{Attempt, Slot};
 use billing_types::extension::{AttemptExtension, InvoiceExtension};
-use billing_types::journal::{Fact, FactKind, Origin};
 use billing_types::{
     AccountId, AmountMinor, AttemptNumber, Charged, ClusterTime, Currency, CustomerId, Detail,
-    FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, ObjectId, Priority, ProviderId,
-    Reference, Rejection, ReviewReason, Terms, WallTime,
+    Fact, FactKind, FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, ObjectId, Origin,
+    Priority, ProviderId, Reference, Rejection, ReviewReason, Terms, WallTime,
 };
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 //! them. Never change their effect.
 //!
 //! A command that these rules do not name falls back on today's rule. Where an earlier release lacks
-//! one step in the middle of such a rule, that step is an [`Addition`](crate::addition::Addition).
+//! one step in the middle of such a rule, that step is an [`Addition`](crate::Addition).
 //! `upgrade.rs` converts the invoices in memory when a log reaches release 5 or 8.
 
 mod release_2;

@@ -6,6 +6,7 @@ use billing_types::release::BALANCES;
 use billing_types::{
     AttemptNumber, AttemptOutcome, AuditEvent, Bound, Charged, Command, FencingToken,
     MarkInvoicePaid, Rejection, Reply, Resolution, ResolveCharge, ReviewReason, StrikePayment,
+    invalid,
 };
 
 use super::release_3::run_release_3;
@@ -16,7 +17,6 @@ use crate::ledger::attempt::{
 };
 use crate::ledger::money::raise_alarm;
 use crate::ledger::record::{Charge, Context, InvoiceHandle, Phase};
-use billing_types::rejection::invalid;
 
 /// Runs a command under the rules of releases 1 and 2. They differ from release 3 only in how
 /// payments are recorded and struck.

@@ -10,9 +10,7 @@ use crate::ledger::attempt::{check_same_bill, store_submission};
 use crate::ledger::lease::held_by_other;
 use crate::ledger::money::check_owner;
 use crate::ledger::record::{Context, InvoiceHandle, UNCHANGED};
-use crate::ledger::worker::check_bounds;
-use crate::ledger::worker::follows_row;
-use crate::ledger::worker::{check_source, place_order};
+use crate::ledger::worker::{check_bounds, check_source, follows_row, place_order};
 
 /// Runs a command under the rules of release 3. They differ from today's in how invoices are
 /// submitted and corrected.

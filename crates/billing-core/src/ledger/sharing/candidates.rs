@@ -8,13 +8,11 @@
 //!
 //! In this file, `holder` is the invoice on which a payment is recorded, and not a lease holder.
 
-use billing_types::addition::Addition;
 use billing_types::debt::SharedPayment;
-use billing_types::journal::FactKind;
 use billing_types::limits::{ENTRIES_MAX, LISTED_ASKED_MAX, LISTED_INVOICES_MAX};
-use billing_types::rejection::invalid;
 use billing_types::{
-    EntryKind, InvoiceId, RecordCustomerPayment, RecordMoney, Reference, Rejection, Reply, rule,
+    Addition, AmountMinor, EntryKind, FactKind, InvoiceId, RecordCustomerPayment, RecordMoney,
+    Reference, Rejection, Reply, invalid, rule,
 };
 
 use crate::ledger::Ledger;
@@ -25,7 +23,6 @@ use crate::ledger::money::{
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, RecordedPayment};
 use crate::ledger::tables::SearchKey;
 use crate::ledger::worker::{note_customer, record_void_payment};
-use billing_types::AmountMinor;
 
 impl Ledger {
     /// Records an entry that may arrive before its debt, or name several invoices. If a payment

@@ -5,20 +5,17 @@
 //! payment: it shrinks with a correction, and takes its part of a dispute.
 
 use billing_account::{Account, Line};
-use billing_types::journal::{FactKind, Origin, Posting};
 use billing_types::limits::FACTS_MAX;
-use billing_types::rejection::invalid;
 use billing_types::{
-    AmountMinor, AuditEvent, Awaited, EntryKind, InvoiceId, InvoiceStatus, RecordEntry, Reference,
-    Rejection, Reply, SplitPayment, VoidReason,
+    AmountMinor, AuditEvent, Awaited, EntryKind, FactKind, InvoiceId, InvoiceStatus, Origin,
+    Posting, RecordEntry, Reference, Rejection, Reply, SplitPayment, VoidReason, invalid,
 };
 
 use super::candidates::{end_split_review, recipients_of};
 use crate::ledger::Ledger;
-use crate::ledger::money::append_by_ledger;
 use crate::ledger::money::{
-    MoneyChangeCause, append_fact, audit_correction, audit_entry, change_money, check_entry_limit,
-    check_room, posting_of, record_money_in,
+    MoneyChangeCause, append_by_ledger, append_fact, audit_correction, audit_entry, change_money,
+    check_entry_limit, check_room, posting_of, record_money_in,
 };
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, RecordedPayment};
 

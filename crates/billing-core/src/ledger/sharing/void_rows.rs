@@ -6,20 +6,19 @@
 //! these waits. Until then the void row keeps its status, and has no sum to refund.
 
 use billing_account::Account;
-use billing_types::journal::FactKind;
 use billing_types::limits::ENTRIES_MAX;
-use billing_types::rejection::invalid;
 use billing_types::row_question::AwaitedVoidRow;
 use billing_types::{
-    AuditEvent, Bound, CustomerId, Detail, InvoiceId, Reference, Rejection, Reply, ReportVoidRow,
-    VoidRowAnswer, rule,
+    AuditEvent, Bound, CustomerId, Detail, FactKind, InvoiceId, Reference, Rejection, Reply,
+    ReportVoidRow, VoidRowAnswer, invalid, rule,
 };
 
 use super::candidates::stop_awaiting;
 use crate::ledger::Ledger;
 use crate::ledger::attempt::check_not_charged;
-use crate::ledger::money::append_by_ledger;
-use crate::ledger::money::{MoneyChangeCause, append_fact, change_money, check_room, takes_totals};
+use crate::ledger::money::{
+    MoneyChangeCause, append_by_ledger, append_fact, change_money, check_room, takes_totals,
+};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, UNCHANGED};
 use crate::ledger::worker::check_source;
 

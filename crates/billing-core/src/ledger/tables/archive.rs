@@ -8,10 +8,9 @@
 
 use std::sync::{Arc, OnceLock};
 
-use billing_types::addition::Addition;
 use billing_types::{
-    ArchivedRecord, ClusterTime, Command, InvoiceId, InvoiceStatus, Rejection, Reply, WithRecords,
-    rule,
+    Addition, ArchivedRecord, ClusterTime, Command, InvoiceId, InvoiceStatus, Rejection, Reply,
+    WithRecords, invalid, rule,
 };
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +21,6 @@ use crate::key_set::KeySet;
 use crate::ledger::Ledger;
 use crate::ledger::record::{Context, IndexEntries};
 use crate::reply::ArchivedInvoice;
-use billing_types::rejection::invalid;
 
 /// How many invoices one log entry archives. More would delay it, so the next log entry continues.
 pub const ARCHIVED_PER_ENTRY_MAX: usize = 256;

@@ -1,8 +1,7 @@
 //! Derives an invoice's listing from its stored fields. A node derives the same from an archived
 //! record.
 
-use billing_types::journal::FactKind;
-use billing_types::{Currency, Day, EntryView, InvoiceStatus, Movement, Reference};
+use billing_types::{Currency, Day, EntryView, FactKind, InvoiceStatus, Movement, Reference};
 
 use super::listing::{CustomerKeys, DayAmount, Group, Listing};
 use super::own_names::OwnNames;

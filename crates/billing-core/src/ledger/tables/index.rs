@@ -7,9 +7,8 @@
 use std::collections::BTreeMap;
 
 use billing_leases::Attempt;
-use billing_types::journal::Fact;
 use billing_types::limits::{ARCHIVED_ATTEMPTS_MAX, ARCHIVED_FACTS_MAX};
-use billing_types::{AttemptState, ClusterTime, FencingToken, InvoiceId, InvoiceStatus};
+use billing_types::{AttemptState, ClusterTime, Fact, FencingToken, InvoiceId, InvoiceStatus};
 
 use super::listings::Listings;
 use crate::cow::CowMap;

@@ -4,8 +4,7 @@
 
 use std::sync::Arc;
 
-use billing_types::addition::Addition;
-use billing_types::{Actor, Command, InvoiceId, Rejection, Reply};
+use billing_types::{Actor, Addition, Command, InvoiceId, Rejection, Reply};
 
 use super::index::index_entries;
 use super::listing::{CustomerKeys, Listing};

@@ -14,7 +14,7 @@ use billing_leases::Proof;
 
 use self::damage::in_slot;
 use super::attempt::attempts::open_attempt;
-use super::lease::holders::end_lease_by_command;
+use super::lease::end_lease_by_command;
 use super::money::journal::open_journal;
 use super::query::reads::InvoiceFilter;
 use super::record::AuditLog;

@@ -2,22 +2,19 @@
 
 use std::sync::Arc;
 
-use billing_types::addition::Addition;
 use billing_types::{
-    AmountMinor, AttachProviderObject, AttemptState, AuditEvent, BeginCharge, FencingToken,
-    ProviderAccount, Rejection, Reply, rule,
+    Addition, AmountMinor, AttachProviderObject, AttemptState, AuditEvent, BeginCharge,
+    FencingToken, ProviderAccount, Rejection, Reply, invalid, rule,
 };
 
 use super::terms::{
     check_no_own_charges, check_object_account, check_order_account, check_same_terms, wrong_terms,
 };
-use crate::ledger::attempt::closing;
 use crate::ledger::attempt::{
-    MANUAL, allows_mode, check_charges_allowed, check_not_paused, open_attempt, take_over,
+    MANUAL, allows_mode, check_charges_allowed, check_not_paused, closing, open_attempt, take_over,
 };
 use crate::ledger::lease::lease_refusal;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, ProviderObject};
-use billing_types::rejection::invalid;
 
 /// How long a refused client is told to wait while a worker cancels the invoice's provider object.
 pub(crate) const CLOSING_OBJECT_MS: u64 = 1_000;

@@ -2,11 +2,9 @@
 //! debit. Each of these is a fact in the journal.
 
 use billing_account::Account;
-use billing_types::journal::FactKind;
-use billing_types::rejection::invalid;
 use billing_types::{
-    AmountMinor, AuditEvent, Detail, DisputeStage, EntryKind, LowerDispute, Money, OpenDispute,
-    PaymentNews, Rejection, Reply, ReportDisputeStage, ReportOnPayment,
+    AmountMinor, AuditEvent, Detail, DisputeStage, EntryKind, FactKind, LowerDispute, Money,
+    OpenDispute, PaymentNews, Rejection, Reply, ReportDisputeStage, ReportOnPayment, invalid,
 };
 
 use crate::ledger::money::{

@@ -6,11 +6,9 @@
 //! A part payment or a correction ends nothing, because the ledger cannot tell a repeat from a new
 //! one.
 
-use billing_types::journal::FactKind;
-use billing_types::rejection::invalid;
 use billing_types::{
-    AmountMinor, AuditEvent, Awaited, InvoiceNextStep, NextStepKind, Rejection, Reply,
-    ReportLostChange,
+    AmountMinor, AuditEvent, Awaited, FactKind, InvoiceNextStep, NextStepKind, Rejection, Reply,
+    ReportLostChange, invalid,
 };
 
 use crate::ledger::money::{MoneyChangeCause, append_facts, check_room};

@@ -34,13 +34,10 @@ pub(super) use payers::{note_customer, record_void_payment};
 pub(super) use repeats::{accept_repeats, report_repeat, step_about_repeats};
 pub(super) use rows::missing_total::{guesses_excess, hides_excess, needs_total};
 pub(super) use rows::readings::{books_view, report_reading, shows_closed_row, state_total};
-pub(super) use rows::remainders::{check_source, has_payments_query, register_source, report_row};
+pub(super) use rows::remainders::{
+    check_bounds, check_source, follows_row, has_payments_query, has_renamed, register_source,
+    report_row, row_after,
+};
 pub(super) use rows::rises::{accept_rise, report_rise};
 pub(super) use settle::settle_charge;
 pub(super) use terms::check_may_charge;
-
-pub(super) use rows::remainders::check_bounds;
-
-pub(super) use rows::remainders::has_renamed;
-
-pub(super) use rows::remainders::follows_row;

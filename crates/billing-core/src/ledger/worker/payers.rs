@@ -1,9 +1,9 @@
 //! Records another program's payment with its customer. `money/payers.rs` decides whether it counts.
 
 use billing_account::Line;
-use billing_types::journal::{FactKind, Origin};
 use billing_types::{
-    AuditEvent, Doubt, EntryKind, RecordCustomerPayment, RecordEntry, Rejection, Reply,
+    AuditEvent, Doubt, EntryKind, FactKind, Origin, RecordCustomerPayment, RecordEntry, Rejection,
+    Reply,
 };
 
 use crate::ledger::money::{

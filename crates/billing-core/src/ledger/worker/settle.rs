@@ -3,11 +3,10 @@
 //! time-outs never prove that the customer was not charged.
 
 use billing_leases::{Decline, Proof};
-use billing_types::addition::Addition;
 use billing_types::limits::PENDING_MS_MAX;
 use billing_types::{
-    AttemptOutcome, AuditEvent, FencingToken, Finality, NotCharged, ObjectId, Rejection, Reply,
-    Retry, RetryInMs, ReviewReason, SettleCharge, rule,
+    Addition, AttemptOutcome, AuditEvent, FencingToken, Finality, NotCharged, ObjectId, Rejection,
+    Reply, Retry, RetryInMs, ReviewReason, SettleCharge, rule,
 };
 
 use super::orders::declines::{count_decline, next_wait, scheduled_wait, store_decline};

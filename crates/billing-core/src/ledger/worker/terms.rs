@@ -1,7 +1,6 @@
 //! Refuses a gate's charge for its invoice, its provider account or its parameters. Changes nothing.
 
-use billing_types::rejection::invalid;
-use billing_types::{InvoiceId, ProviderAccount, Rejection, Terms};
+use billing_types::{InvoiceId, ProviderAccount, Rejection, Terms, invalid};
 
 use crate::ledger::attempt::{allows_mode, check_charges_allowed, check_not_paused};
 use crate::ledger::record::{Context, Invoice};

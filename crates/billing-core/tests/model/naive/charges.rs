@@ -114,7 +114,7 @@ impl Model {
         refuse_for(reasons)?;
         let invoice = self.invoices.get_mut(id).expect("looked up");
         if invoice.due_if_reopened() == 0 {
-            return Err(vec![invalid()]);
+            return Err(vec![invalid_field()]);
         }
         invoice.reopen();
         // From release 5 on, a question that the cancellation had made needless comes back.
@@ -319,7 +319,7 @@ impl Model {
         }
         let known = invoice.object.as_ref();
         if known.is_some_and(|known| known.cancelled && known.id == attach.object) {
-            reasons.push(invalid()); // A cancelled object cannot be attached again.
+            reasons.push(invalid_field()); // A cancelled object cannot be attached again.
         }
         refuse_for(reasons)?;
         if invoice.standing_object().is_none() {
@@ -358,7 +358,7 @@ impl Model {
             });
         }
         if key.invoice != *id {
-            reasons.extend([wrong_key(id, key), invalid()]);
+            reasons.extend([wrong_key(id, key), invalid_field()]);
         }
         reasons
     }
@@ -413,7 +413,7 @@ impl Model {
             AttemptOutcome::Pending { expected_by } => {
                 let wait = expected_by.0.saturating_sub(self.wall_high);
                 if wait > limits::PENDING_MS_MAX {
-                    return Err(vec![invalid()]);
+                    return Err(vec![invalid_field()]);
                 }
                 let until = self.now + wait;
                 let invoice = self.invoice_mut(id);
@@ -640,7 +640,7 @@ impl Model {
         reasons.extend(attempt_reasons(id, invoice, &resolve.key));
         reasons.extend(self.too_early(id, invoice));
         if invoice.customer_can_pay() {
-            reasons.push(invalid());
+            reasons.push(invalid_field());
         }
         refuse_for(reasons)?;
         let invoice = self.invoice_mut(id);

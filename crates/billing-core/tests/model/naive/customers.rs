@@ -38,7 +38,7 @@ impl Model {
     ) -> Vec<Rejection> {
         let mut reasons = self.stopped_reasons(terms);
         if !is_for_customer(terms) {
-            reasons.push(invalid());
+            reasons.push(invalid_field());
         }
         if invoice.due() == 0 || !matches!(invoice.final_status, None | Some(FinalStatus::Failed)) {
             reasons.push(self.wrong_status(id, invoice));

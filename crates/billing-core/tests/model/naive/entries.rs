@@ -61,7 +61,7 @@ impl Model {
         let amount = entry.amount.expect("the deck names it");
         if let Some(known) = invoice.entry(&entry.id) {
             if known.struck || invoice.amount_of(known) != amount {
-                return Err(vec![invalid()]);
+                return Err(vec![invalid_field()]);
             }
             return self.status_reply(id); // A repeat.
         }
@@ -69,7 +69,7 @@ impl Model {
             return self.record_payment(id, entry, None);
         }
         if amount > invoice.due() {
-            return Err(vec![invalid()]);
+            return Err(vec![invalid_field()]);
         }
         self.change_money(id, Change::Other, |invoice| {
             if let Some(Decision::Accepted { owed }) = &mut invoice.decision {
@@ -281,7 +281,7 @@ impl Model {
             is_outcome: true,
         };
         let made_by = self.invoices[id].attempt_that_made(reference, Some(key));
-        let made_by = made_by.ok_or_else(|| vec![invalid()])?;
+        let made_by = made_by.ok_or_else(|| vec![invalid_field()])?;
         self.change_money(id, Change::Payment, |invoice| {
             let at = invoice.index_of(reference);
             let steps = invoice.steps.as_mut().expect("checked");
@@ -315,14 +315,14 @@ impl Model {
         refuse_for(reasons)?;
         if invoice.charges.contains(&mark.reference) {
             if invoice.due() > 0 {
-                return Err(vec![invalid()]);
+                return Err(vec![invalid_field()]);
             }
             return self.status_reply(id);
         }
         let rest = invoice.due_if_reopened();
         let is_struck = invoice.steps.is_some() && invoice.entry(&mark.reference).is_some();
         if rest == 0 || is_struck {
-            return Err(vec![invalid()]);
+            return Err(vec![invalid_field()]);
         }
         refuse_for(attempts_used_up(id, invoice).into_iter().collect())?;
         let entry = Entry {
@@ -347,7 +347,7 @@ impl Model {
     pub fn strike_entry(&mut self, strike: &StrikePayment) -> Expected {
         let id = &strike.invoice;
         let Some(entry) = self.known(id)?.entry(&strike.reference) else {
-            return Err(vec![invalid()]);
+            return Err(vec![invalid_field()]);
         };
         if entry.struck {
             return self.status_reply(id);

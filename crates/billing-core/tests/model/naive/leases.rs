@@ -235,7 +235,7 @@ impl Model {
     ) -> Option<Expected> {
         let session = self.sessions.get_mut(&id)?;
         if done_below > u64::from(seq) {
-            return Some(Err(vec![invalid()])); // The client does not want the answer.
+            return Some(Err(vec![invalid_field()])); // The client does not want the answer.
         }
         Self::raise_floor(session, done_below);
         let floor = session.floor;

@@ -42,7 +42,7 @@ pub fn already_paid(id: &InvoiceId, invoice: &Invoice) -> Rejection {
     }
 }
 
-pub fn invalid() -> Rejection {
+pub fn invalid_field() -> Rejection {
     Rejection::InvalidArgument {
         field: "".into(),
         bound: "".into(),

@@ -137,7 +137,7 @@ impl Model {
             return self.status_reply(id);
         }
         if !invoice.charges.contains(&strike.reference) {
-            return Err(vec![invalid()]);
+            return Err(vec![invalid_field()]);
         }
         let invoice = self.invoices.get_mut(id).expect("looked up");
         invoice.strike_payment(&strike.reference);

@@ -37,7 +37,7 @@ impl Model {
         }
         if let Some(session) = self.sessions.get(&open.session) {
             if session.implicit || session.holder != open.holder || session.ttl != open.ttl.get() {
-                return Err(vec![invalid()]);
+                return Err(vec![invalid_field()]);
             }
             self.keep(open.session);
             return Ok(Reply::Session(self.session_view(open.session)));

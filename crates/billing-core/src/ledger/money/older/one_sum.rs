@@ -1,10 +1,10 @@
 //! Lets the waiting version of an own invoice of release 7 count, when the invoice gets the one sum.
 //! Until then, that version overrides its balance.
 
-use billing_types::journal::FactKind;
+use billing_types::FactKind;
 
 use crate::ledger::attempt::{pin_amounts, store_submission};
-use crate::ledger::money::append_by_ledger;
+use crate::ledger::money::journal::append_by_ledger;
 use crate::ledger::money::waivers::{add_waiver, explain_refunds};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 

@@ -5,8 +5,7 @@ use billing_types::legacy_entry::{Decision, Entry};
 use billing_types::limits::AMOUNT_MINOR_MAX;
 use billing_types::{AmountMinor, AuditEvent, EntryKind, Evidence, ReviewReason, StopReason};
 
-use crate::ledger::attempt::reopen_invoice;
-use crate::ledger::attempt::{close_invoice, put_in_review, review_if_unanswered};
+use crate::ledger::attempt::{close_invoice, put_in_review, reopen_invoice, review_if_unanswered};
 use crate::ledger::money::journal::raise_alarm;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 

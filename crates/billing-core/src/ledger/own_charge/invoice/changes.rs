@@ -2,10 +2,9 @@
 //! money to the rules that every invoice has. See docs/internals/own-invoices.md.
 
 use billing_types::limits::OWN_RETRIES_MAX;
-use billing_types::rejection::invalid;
 use billing_types::{
     Awaited, CancelDebt, CancelInvoice, EntryKind, Evidence, OwnChange, OwnEntry, OwnInvoiceView,
-    Owner, RecordEntry, Reference, Rejection, RetryInvoice, ReviewReason, rule,
+    Owner, RecordEntry, Reference, Rejection, RetryInvoice, ReviewReason, invalid, rule,
 };
 
 use super::versions::follow_version;

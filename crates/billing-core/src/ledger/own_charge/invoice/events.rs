@@ -2,8 +2,7 @@
 
 use billing_account::{Book, Line, lost_here};
 use billing_types::event_view::{EventEntryView, EventInvoiceView};
-use billing_types::journal::FactKind;
-use billing_types::{AmountMinor, EntryKind, Reference};
+use billing_types::{AmountMinor, EntryKind, FactKind, Reference};
 
 use crate::ledger::own_charge::state::check_is_own;
 use crate::ledger::record::Invoice;

@@ -1,8 +1,7 @@
 //! Lets a higher version of an invoice correct its debt. See docs/internals/own-invoices.md.
 
-use billing_types::journal::Origin;
 use billing_types::own_invoice::OwnVersion;
-use billing_types::{OwnChargeState, OwnDebt, Owner, Priority, Reply, StateDebt};
+use billing_types::{Origin, OwnChargeState, OwnDebt, Owner, Priority, Reply, StateDebt};
 
 use crate::ledger::collection::asks_only_about_version;
 use crate::ledger::money::{adopt_one_sum_for_version, apply_statement, store_correction};

@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 
 use billing_leases::Attempt;
-use billing_types::addition::Addition;
 use billing_types::own_charge::OwnAttempt;
 use billing_types::{
-    Doubt, DoubtedPaymentView, EntryKind, LostPaymentView, OwnAttemptView, OwnChargeView,
+    Addition, Doubt, DoubtedPaymentView, EntryKind, LostPaymentView, OwnAttemptView, OwnChargeView,
     PendingPaymentView, Reference,
 };
 

@@ -2,10 +2,9 @@
 //! make money due again. Each is a waiver with an amount. See docs/internals/own-sum.md.
 
 use billing_account::{Account, Line, Question};
-use billing_types::journal::{Fact, FactKind, Origin};
-use billing_types::rejection::invalid;
 use billing_types::{
-    AmountMinor, EntryKind, Evidence, Money, Reference, Rejection, Reply, RequeueInvoice,
+    AmountMinor, EntryKind, Evidence, Fact, FactKind, Money, Origin, Reference, Rejection, Reply,
+    RequeueInvoice, invalid,
 };
 
 use crate::ledger::money::{

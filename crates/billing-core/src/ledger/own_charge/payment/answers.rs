@@ -3,12 +3,10 @@
 
 use billing_account::Question;
 use billing_leases::Attempt;
-use billing_types::addition::Addition;
-use billing_types::journal::FactKind;
 use billing_types::limits::UNRECORDED_NEWS_MAX;
-use billing_types::rejection::invalid;
 use billing_types::{
-    AttemptNumber, Charged, Doubt, EntryAnswer, Reference, Rejection, Reply, UnrecordedNews,
+    Addition, AttemptNumber, Charged, Doubt, EntryAnswer, FactKind, Reference, Rejection, Reply,
+    UnrecordedNews, invalid,
 };
 
 use super::life_cycle::record_status;

@@ -1,9 +1,7 @@
 //! Gives an entry the provider's date in place of one that the ledger has only assumed, so that its
 //! money counts in the right month.
 
-use billing_types::addition::Addition;
-use billing_types::journal::FactKind;
-use billing_types::{EntryDate, Reference, TimeRange};
+use billing_types::{Addition, EntryDate, FactKind, Reference, TimeRange};
 
 use super::tracked::Report;
 use crate::ledger::money::{

@@ -1,7 +1,7 @@
 //! Follows an own payment after its request. See docs/internals/own-payments.md.
 //!
 //! - `life_cycle.rs` is the table of a payment's states and reports. Begin there.
-//! - `news.rs` finds the attempt that news belongs to, and `early_news.rs` keeps what has no invoice.
+//! - `news.rs` finds the attempt that news belongs to, and keeps what has no invoice.
 //! - `pending.rs` records pending and failed payments, and `success.rs` those that have succeeded.
 //! - `outcome.rs` makes one payment of all reports that an attempt has charged.
 //! - `money_back.rs` records returns and refunds, and `reversals.rs` decides whether they stand.
@@ -11,7 +11,6 @@
 
 pub(super) mod answers;
 pub(super) mod dates;
-mod early_news;
 pub(super) mod life_cycle;
 mod money_back;
 pub(super) mod news;

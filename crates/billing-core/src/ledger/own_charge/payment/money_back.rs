@@ -1,10 +1,9 @@
 //! Records the returns and refunds of own payments. `reversals.rs` decides whether one still counts.
 
 use billing_account::Account;
-use billing_types::addition::Addition;
-use billing_types::rejection::invalid;
 use billing_types::{
-    AmountMinor, Doubt, EntryKind, MoneyBack, RecordEntry, Reference, Rejection, WallTime,
+    Addition, AmountMinor, Doubt, EntryKind, MoneyBack, RecordEntry, Reference, Rejection,
+    WallTime, invalid,
 };
 
 use super::dates::replace_assumed_date;

@@ -1,19 +1,21 @@
-//! Takes later news about an own payment: finds its attempt, and passes it to the rule for its
-//! status.
+//! Takes later news about an own payment: finds its attempt, and passes it to the rule for its status.
+//!
+//! News that comes before its invoice is kept until the debt is stated. Such news is about a payment at
+//! the checkout, or about an invoice from before billingd. Most of these invoices are never asked for,
+//! so their record is hidden and moves to the archive. It draws no conclusion until then, because it
+//! knows neither the total nor the currency.
 
 use billing_leases::Attempt;
-use billing_types::addition::Addition;
-use billing_types::limits::{DAY_MS, REFERENCES_TRIED};
-use billing_types::rejection::invalid;
+use billing_types::limits::{DAY_MS, EARLY_NEWS_MAX, REFERENCES_TRIED};
+use billing_types::own_payment::EarlyNews;
 use billing_types::{
-    AttemptNumber, AuditEvent, Charged, Day, Detail, Doubt, Evidence, FencingToken, IdempotencyKey,
-    PaymentStatus, QuestionPayment, Rejection, Reply, ReportPayment, Resolution, TimeRange,
-    UnrecordedNews, rule,
+    Addition, AttemptNumber, AuditEvent, Awaited, Bound, Charged, Day, Detail, Doubt, Evidence,
+    FencingToken, IdempotencyKey, Owner, PaymentStatus, QuestionPayment, Rejection, Reply,
+    ReportPayment, Resolution, TimeRange, UnrecordedNews, invalid, rule,
 };
 
 use super::answers::note_unrecorded_news;
 use super::dates::replace_assumed_date;
-use super::early_news::keep_early_news;
 use super::life_cycle::record_status;
 use super::questions::question_payment;
 use super::tracked::{
@@ -233,4 +235,45 @@ pub(crate) fn record_early_news(cx: &mut Context, invoice: &mut InvoiceHandle) {
         // The limit on early news is below those of an invoice, so none of it is refused.
         let _ = record_news(cx, invoice, &early.news, early.day);
     }
+}
+
+/// Keeps the news, unless it is kept already. `lost_attempt` is set if it has the reference of
+/// this invoice's attempt, which a restore must have lost. The invoice then needs a person.
+fn keep_early_news(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    news: &ReportPayment,
+    day: Option<TimeRange>,
+    lost_attempt: Option<AttemptNumber>,
+) -> Result<(), Rejection> {
+    let mut news = news.clone();
+    // `expected_in_ms` is relative to the report. Without it, repeats compare equal, and the first
+    // Begin uses no stale value.
+    if let PaymentStatus::Pending { expected_in_ms } = &mut news.status {
+        *expected_in_ms = None;
+    }
+    let early = EarlyNews { news, day };
+    let kept = invoice.extension.early_news.as_deref().unwrap_or_default();
+    if kept.contains(&early) {
+        return Ok(());
+    }
+    Bound::ChargesPerInvoice.check(kept.len(), EARLY_NEWS_MAX)?;
+    let words = format!(
+        "news about payment {} waits for the invoice",
+        early.news.payment
+    );
+    cx.audit_decision(&invoice.id, &words);
+    give_to_application(invoice);
+    let changed = invoice.change();
+    let kept = changed.extension.early_news.get_or_insert_default();
+    kept.reserve_exact(1);
+    kept.push(early);
+    if let Some(number) = lost_attempt {
+        changed.slot.use_up_number(number);
+        changed.await_debt(&Awaited {
+            owner: Some(Owner::Api),
+            ..Awaited::default()
+        });
+    }
+    Ok(())
 }

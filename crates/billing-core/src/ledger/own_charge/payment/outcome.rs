@@ -2,10 +2,9 @@
 //! operator where those reports contradict each other.
 
 use billing_leases::Proof;
-use billing_types::addition::Addition;
 use billing_types::{
-    AttemptNumber, AttemptState, Charged, Doubt, EntryKind, OwnPayment, RecordEntry, Reference,
-    Rejection, WallTime,
+    Addition, AttemptNumber, AttemptState, Charged, Doubt, EntryKind, OwnPayment, RecordEntry,
+    Reference, Rejection, WallTime,
 };
 
 use super::questions::{has_other_sum, is_second_id_in_question, question_payment};

@@ -1,12 +1,11 @@
 //! Records that an own payment is pending or has failed, and ends the attempt of a failed one.
 
 use billing_leases::{Attempt, Decline, Proof};
-use billing_types::addition::Addition;
 use billing_types::limits::OTHER_PAYMENT_AWAITED_MS;
 use billing_types::own_payment::Pending;
 use billing_types::{
-    AuditEvent, Detail, Doubt, FencingToken, Finality, OwnRetry, PaymentFailure, Reference,
-    Rejection, Unpaid, UnpaidCause, rule,
+    Addition, AuditEvent, Detail, Doubt, FencingToken, Finality, OwnRetry, PaymentFailure,
+    Reference, Rejection, Unpaid, UnpaidCause, rule,
 };
 
 use super::questions::question_payment;

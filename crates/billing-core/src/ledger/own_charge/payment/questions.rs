@@ -1,10 +1,9 @@
 //! Asks a person about an own payment, and ends an attempt with a payment that is in question.
 
 use billing_account::{Line, Question};
-use billing_types::addition::Addition;
-use billing_types::journal::FactKind;
 use billing_types::{
-    AttemptNumber, AuditEvent, Charged, Doubt, Evidence, FencingToken, Reference, VoidReason, rule,
+    Addition, AttemptNumber, AuditEvent, Charged, Doubt, Evidence, FactKind, FencingToken,
+    Reference, VoidReason, rule,
 };
 
 use super::tracked::{attempt_of, entry_of, is_unresolved, unnamed_payment_of};

@@ -5,22 +5,19 @@
 //! cannot tell, a person is asked.
 
 use billing_account::Line;
-use billing_types::journal::{FactKind, Posting};
 use billing_types::limits::{ENTRIES_MAX, FACTS_MAX};
-use billing_types::rejection::invalid;
 use billing_types::{
-    AmountMinor, Bound, Doubt, EntryDate, EntryKind, PaymentNews, Reference, Rejection,
-    ReportOnPayment, TimeRange, VoidReason, WallTime, rule,
+    AmountMinor, Bound, Doubt, EntryDate, EntryKind, FactKind, PaymentNews, Posting, Reference,
+    Rejection, ReportOnPayment, TimeRange, VoidReason, WallTime, invalid, rule,
 };
 
 use super::questions::{await_retry, question_payment};
 use super::second_ids::{join_payments, payment_that_may_be};
 use super::success::record_implied_success;
 use super::tracked::{Report, Source, entry_of, holds_entry, note_date};
-use crate::ledger::money::append_by_ledger;
 use crate::ledger::money::{
-    BackKind, Direction, MoneyChangeCause, change_money, count_again, dates_of_return,
-    direction_of, doubt_money_back, has_assumed_date, kind_of_money_back, reverse,
+    BackKind, Direction, MoneyChangeCause, append_by_ledger, change_money, count_again,
+    dates_of_return, direction_of, doubt_money_back, has_assumed_date, kind_of_money_back, reverse,
     store_return_dates, suspect_reversal,
 };
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};

@@ -4,10 +4,9 @@
 //! The ledger never joins two ids by itself, because a library may have sent the request twice.
 
 use billing_account::{Account, Line};
-use billing_types::addition::Addition;
-use billing_types::journal::FactKind;
-use billing_types::rejection::invalid;
-use billing_types::{Doubt, EntryKind, Evidence, Reference, Rejection, WallTime};
+use billing_types::{
+    Addition, Doubt, EntryKind, Evidence, FactKind, Reference, Rejection, WallTime, invalid,
+};
 
 use super::questions::{await_retry, question_payment};
 use super::tracked::{attempt_of, entry_of, note_date};

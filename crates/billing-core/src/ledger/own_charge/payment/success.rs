@@ -1,10 +1,8 @@
 //! Records that an own payment has succeeded, as news, a look-up or a person reports it.
 
-use billing_types::addition::Addition;
-use billing_types::journal::FactKind;
 use billing_types::{
-    AmountMinor, AttemptNumber, Charged, Currency, Doubt, EntryKind, OwnPayment, RecordEntry,
-    Rejection, rule,
+    Addition, AmountMinor, AttemptNumber, Charged, Currency, Doubt, EntryKind, FactKind,
+    OwnPayment, RecordEntry, Rejection, rule,
 };
 
 use super::life_cycle::record_status;

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use billing_leases::Attempt;
-use billing_types::addition::Addition;
 use billing_types::own_charge::RunningHolder;
 use billing_types::{
-    AccountId, AcquireLease, Admission, AttemptState, BeginCharge, ClusterTime, FencingToken,
-    InvoiceStatus, OwnChargeState, OwnLease, OwnPermission, OwnTimes, Rejection, Reply, Requester,
-    ReviewReason, Terms, TtlMs, ValidForMs, WaitMs, WallTime, rule,
+    AccountId, AcquireLease, Addition, Admission, AttemptState, BeginCharge, ClusterTime,
+    FencingToken, InvoiceStatus, OwnChargeState, OwnLease, OwnPermission, OwnTimes, Rejection,
+    Reply, Requester, ReviewReason, Terms, TtlMs, ValidForMs, WaitMs, WallTime, rule,
 };
 
 use super::look_up::{awaits_look_up, take_callers_terms, with_ticket};

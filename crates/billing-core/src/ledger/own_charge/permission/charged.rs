@@ -1,10 +1,9 @@
 //! Records a holder's word that its attempt has charged the customer.
 
 use billing_leases::Attempt;
-use billing_types::addition::Addition;
 use billing_types::{
-    EntryKind, FencingToken, FinishOwnCharge, IdempotencyKey, OwnPayment, RecordEntry, Reference,
-    Rejection,
+    Addition, EntryKind, FencingToken, FinishOwnCharge, IdempotencyKey, OwnPayment, RecordEntry,
+    Reference, Rejection,
 };
 
 use crate::ledger::attempt::ReportedAttempt;

@@ -1,9 +1,8 @@
 //! States the debt of a Begin, or compares it with the recorded one.
 
-use billing_types::addition::Addition;
-use billing_types::rejection::invalid;
 use billing_types::{
-    FencingToken, OwnChargeState, OwnDebt, Owner, Priority, Rejection, Reply, StateDebt, rule,
+    Addition, FencingToken, OwnChargeState, OwnDebt, Owner, Priority, Rejection, Reply, StateDebt,
+    invalid, rule,
 };
 
 use super::refusals::{check_own_lease, note_answer_to_begin, refuse_begin};

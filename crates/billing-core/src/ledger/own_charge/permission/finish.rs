@@ -1,14 +1,12 @@
 //! Records the outcome of an own attempt, and ends the attempt if it has not charged. Opens none.
 
 use billing_leases::{Attempt, Decline};
-use billing_types::addition::Addition;
 use billing_types::limits::{NOT_SENT, RETRY_IN_MS_MIN};
 use billing_types::own_charge::OwnAttempt;
-use billing_types::rejection::invalid;
 use billing_types::{
-    AttemptNumber, AttemptState, AuditEvent, DeclineCode, Detail, Doubt, Evidence, FencingToken,
-    Finality, FinishOwnCharge, GiveBack, IdempotencyKey, OwnOutcome, PaymentStatus, Rejection,
-    Reply, ResolveCharge, RetryInMs, rule,
+    Addition, AttemptNumber, AttemptState, AuditEvent, DeclineCode, Detail, Doubt, Evidence,
+    FencingToken, Finality, FinishOwnCharge, GiveBack, IdempotencyKey, OwnOutcome, PaymentStatus,
+    Rejection, Reply, ResolveCharge, RetryInMs, invalid, rule,
 };
 
 use super::charged::{own_attempt, record_own_payment, report_of};

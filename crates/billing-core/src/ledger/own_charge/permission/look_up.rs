@@ -2,11 +2,10 @@
 
 use billing_leases::{Attempt, Proof};
 use billing_types::limits::LOST_ATTEMPTS_MAX;
-use billing_types::rejection::invalid;
 use billing_types::{
     AnswerLookUp, AuditEvent, ClusterTime, Detail, FencingToken, LookUpAnswer, LookUpTicket,
     OwnCaller, OwnChargeState, PaymentStatus, Reference, Rejection, Reply, ResolveByExport,
-    RetryInMs, ReviewReason, WallTime, rule,
+    RetryInMs, ReviewReason, WallTime, invalid, rule,
 };
 
 use super::charged::own_attempt;

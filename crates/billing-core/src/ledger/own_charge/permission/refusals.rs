@@ -1,10 +1,10 @@
 //! Checks the lease of a Begin, and builds its reply. Each Begin counts as a call of the application, so
 //! that a person is told if the refusals last.
 
-use billing_types::addition::Addition;
 use billing_types::own_charge::{BeginRefusal, RefusedBegins};
-use billing_types::rejection::invalid;
-use billing_types::{OwnChargeState, OwnLease, OwnPermission, Rejection, Reply, RequestId, rule};
+use billing_types::{
+    Addition, OwnChargeState, OwnLease, OwnPermission, Rejection, Reply, RequestId, invalid, rule,
+};
 
 use super::request::Begin;
 use crate::ledger::collection::standing_refusals;

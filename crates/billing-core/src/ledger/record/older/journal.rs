@@ -2,9 +2,10 @@
 //! than the old ones, the journal notes both, and an operator decides.
 
 use billing_account::Account;
-use billing_types::journal::{Fact, FactKind, Posting};
 use billing_types::legacy_entry::{Decision, Entry, Question};
-use billing_types::{AmountMinor, Doubt, EntryDate, EntryKind, InvoiceStatus, RuleChange};
+use billing_types::{
+    AmountMinor, Doubt, EntryDate, EntryKind, Fact, FactKind, InvoiceStatus, Posting, RuleChange,
+};
 
 use crate::ledger::record::state::{Invoice, Phase, implied_fact};
 

@@ -7,8 +7,7 @@
 //! operator must review an entry.
 
 use billing_types::legacy_entry::{Entry, Question};
-use billing_types::rejection::invalid;
-use billing_types::{Awaited, RecordEntry, Rejection, Reply, rule};
+use billing_types::{Awaited, RecordEntry, Rejection, Reply, invalid, rule};
 
 use super::entries::{record_entry_v4, record_kind_v4};
 use super::follow_ups::{entries_mut_v4, open_gap_v4};

@@ -3,12 +3,10 @@
 
 use billing_types::legacy_entry::Question;
 use billing_types::limits::REQUEST_DECLINES_MAX;
-use billing_types::order::BeforeCustomer;
-use billing_types::rejection::invalid;
 use billing_types::{
     AmountMinor, AttemptNumber, AttemptState, AuditEvent, Awaited, CancelDebt, Charged, EntryKind,
     FencingToken, InvoiceStatus, MarkInvoicePaid, Owner, RecordEntry, Rejection, Reply,
-    RequestCharge, RequeueInvoice, ResolveCharge, RetryInvoice, rule,
+    RequestCharge, RequeueInvoice, ResolveCharge, RetryInvoice, invalid, rule,
 };
 
 use super::awaited::confirm_early_entry_v4;
@@ -18,13 +16,13 @@ use super::entries::{
 };
 use super::rebalance::{cancel_rest_v4, change_money_v4};
 use crate::ledger::Ledger;
-use crate::ledger::attempt::closing;
 use crate::ledger::attempt::{
-    ReportedAttempt, check_not_charged, close_object, review_if_unanswered,
+    ReportedAttempt, check_not_charged, close_object, closing, review_if_unanswered,
 };
 use crate::ledger::lease::{end_lease_by_command, held_by_other};
 use crate::ledger::money::{
     MoneyChangeCauseV4, count_disputes_in_question_v4, needs_withdrawal, owe_again_v4,
+    retry_invoice,
 };
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, UNCHANGED};
 use crate::ledger::worker::{check_may_charge, needs_attempt, place_order};
@@ -133,62 +131,6 @@ pub(super) fn requeue_v4(
     Ok(Reply::Status {
         status: InvoiceStatus::Pending,
     })
-}
-
-/// Ends the wait before the invoice's next attempt, unless the invoice is leased. Requeues a
-/// FAILED invoice, unless `only_waiting` is set. Refuses a PAID, CANCELLED or REVIEW invoice.
-///
-/// The wait for the provider or for a customer attempt ends too, but `only_waiting` leaves a
-/// customer attempt alone. The invoice goes to REVIEW if only an operator can then resolve its
-/// attempt.
-pub(super) fn retry_v4(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    retry: &RetryInvoice,
-) -> Result<Reply, Rejection> {
-    let id = &retry.invoice;
-    let now = cx.scalars.now;
-    match invoice.phase {
-        Phase::Ready => {}
-        Phase::Failed if retry.only_waiting => return invoice.status_reply(),
-        Phase::Failed => {
-            return requeue_v4(
-                cx,
-                invoice,
-                &RequeueInvoice {
-                    invoice: id.clone(),
-                    reason: retry.reason.clone(),
-                },
-            );
-        }
-        Phase::Paid | Phase::Review(_) | Phase::Cancelled => {
-            check_not_charged(invoice)?;
-            return Err(invoice.wrong_status("PENDING, IN_DOUBT, WAITING or FAILED"));
-        }
-    }
-    if invoice.has_customer_attempt() && retry.only_waiting {
-        return invoice.status_reply(); // A new payer must not end the customer's payment.
-    }
-    if invoice.extension.before_customer.is_some() {
-        // The retry follows once a worker has cancelled the customer's payment.
-        invoice.change().extension.before_customer = Some(BeforeCustomer {
-            was_failed: false,
-            next_try: now,
-        });
-    }
-    let waits = invoice.next_try > now || invoice.waiting_until.is_some();
-    if waits && !invoice.is_leased() {
-        let changed = invoice.change();
-        changed.next_try = now;
-        changed.waiting_until = None;
-        changed.end_hold();
-        let what = AuditEvent::RetriedNow {
-            reason: retry.reason.clone(),
-        };
-        cx.audit_invoice(id, what);
-        review_if_unanswered(cx, invoice);
-    }
-    invoice.status_reply()
 }
 
 /// Retries an invoice with the customer's default payment method, in place of the method that
@@ -451,4 +393,20 @@ pub(crate) fn takes_request_v4(
         }
     }
     check_may_charge(&ledger.cx, id, &request.account).map(|()| true)
+}
+
+/// Like `retry_invoice`, with the requeue of release 4.
+pub(super) fn retry_v4(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    retry: &RetryInvoice,
+) -> Result<Reply, Rejection> {
+    if invoice.phase != Phase::Failed || retry.only_waiting {
+        return retry_invoice(cx, invoice, retry);
+    }
+    let requeue = RequeueInvoice {
+        invoice: retry.invoice.clone(),
+        reason: retry.reason.clone(),
+    };
+    requeue_v4(cx, invoice, &requeue)
 }

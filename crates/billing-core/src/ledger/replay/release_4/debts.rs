@@ -3,23 +3,22 @@
 //! newer one. Each version is a *statement*. See docs/internals/debts.md.
 
 use billing_types::legacy_entry::Question;
-use billing_types::rejection::invalid;
 use billing_types::{
-    AmountMinor, DeclineCode, Owner, Rejection, Reply, StateDebt, Stated, SubmitInvoice,
+    AmountMinor, DeclineCode, Owner, Rejection, Reply, StateDebt, Stated, SubmitInvoice, invalid,
 };
 
 use super::awaited::{admit_early_entries_v4, confirm_debt_v4};
 use super::follow_ups::entries_mut_v4;
 use super::rebalance::change_money_v4;
 use crate::ledger::Ledger;
-use crate::ledger::attempt::reopen_invoice;
-use crate::ledger::attempt::withdraw_outdated;
 use crate::ledger::attempt::{
-    check_not_charged, check_same_bill, close_object, end_request, store_submission,
+    check_not_charged, check_same_bill, close_object, end_request, reopen_invoice,
+    store_submission, withdraw_outdated,
 };
 use crate::ledger::lease::held_by_other;
-use crate::ledger::money::former_payers_after;
-use crate::ledger::money::{MoneyChangeCauseV4, check_no_running_payment, check_owner};
+use crate::ledger::money::{
+    MoneyChangeCauseV4, check_no_running_payment, check_owner, former_payers_after,
+};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, Submission, UNCHANGED};
 
 /// The decline codes that refuse an amount or a currency. They say nothing about the payment

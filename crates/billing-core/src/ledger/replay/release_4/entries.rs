@@ -1,14 +1,12 @@
 //! Records and strikes the entries of a balance. Money that has moved is always recorded, and an id
 //! that is known changes nothing.
 
-use billing_types::addition::Addition;
 use billing_types::legacy_entry::{Decision, Entry, Question};
 use billing_types::limits::ENTRIES_MAX;
-use billing_types::rejection::invalid;
 use billing_types::{
-    AmountMinor, AttemptNumber, AttemptState, AuditEvent, Bound, Charged, Detail, EntryKind,
-    Evidence, FencingToken, Money, RecordEntry, Reference, Rejection, Reply, ReviewReason,
-    StrikePayment, rule,
+    Addition, AmountMinor, AttemptNumber, AttemptState, AuditEvent, Bound, Charged, Detail,
+    EntryKind, Evidence, FencingToken, Money, RecordEntry, Reference, Rejection, Reply,
+    ReviewReason, StrikePayment, invalid, rule,
 };
 
 use super::follow_ups::{entries_mut_v4, is_above_debt_v4, note_money_in_v4};

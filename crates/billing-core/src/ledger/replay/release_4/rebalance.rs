@@ -1,18 +1,16 @@
 //! What follows when the money of an invoice changes: an attempt for the old amount is withdrawn,
 //! its provider object is marked for cancellation, and the balance decides the status.
 
-use billing_types::addition::Addition;
 use billing_types::entry::Closing;
 use billing_types::legacy_entry::{Decision, Entry, Question};
-use billing_types::{AuditEvent, EntryKind, StopReason, WallTime, rule};
+use billing_types::{Addition, AuditEvent, EntryKind, StopReason, WallTime, rule};
 
 use super::cancellation::{follow_kept_disputes_v4, kept_and_disputed_v4, name_kept_payments_v4};
 use super::follow_ups::{
     end_idle_share_questions_v4, entries_mut_v4, is_above_debt_v4, match_early_entries_v4,
     narrow_gap_v4, note_shared_change_v4, question_disputes_of_paid_row_v4,
 };
-use crate::ledger::attempt::withdraw_outdated;
-use crate::ledger::attempt::{close_invoice, close_object, end_request};
+use crate::ledger::attempt::{close_invoice, close_object, end_request, withdraw_outdated};
 use crate::ledger::money::{
     MoneyChangeCauseV4, after_attempt, decide_by_balance_v4, give_up_rest_v4, needs_operator_v4,
 };

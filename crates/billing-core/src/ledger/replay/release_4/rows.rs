@@ -5,10 +5,10 @@
 //! another payment, and marks that entry for review with a [`Question`]. A *loss* is a dispute or a
 //! struck payment. A row is *closed* if it owes nothing.
 
-use billing_types::entry::{Closing, Row};
+use billing_types::entry::Row;
 use billing_types::legacy_entry::{Decision, Entry, Question};
 use billing_types::{
-    AuditEvent, EntryKind, Owner, Reference, Rejection, Reply, ReportRow, StateDebt, WallTime, rule,
+    AuditEvent, EntryKind, Owner, Reference, Rejection, Reply, ReportRow, StateDebt, rule,
 };
 
 use super::awaited::admit_early_entries_v4;
@@ -18,10 +18,7 @@ use super::rebalance::change_money_v4;
 use crate::ledger::Ledger;
 use crate::ledger::money::{MoneyChangeCauseV4, check_owner};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, UNCHANGED};
-use crate::ledger::worker::check_bounds;
-use crate::ledger::worker::check_source;
-use crate::ledger::worker::follows_row;
-use crate::ledger::worker::has_renamed;
+use crate::ledger::worker::{check_bounds, check_source, follows_row, has_renamed, row_after};
 
 /// Creates or corrects the invoice of a row, and stores what the row shows now. Refuses an
 /// invoice that belongs to an application or to another table. The table becomes the owner, and
@@ -71,7 +68,7 @@ pub(crate) fn follow_row_v4(
 ) -> Reply {
     let submit = &report.submit;
     let is_fixed = !is_untouched_v4(invoice) || report.closed;
-    let row = row_after_v4(invoice, report, cx.wall_latest());
+    let row = row_after(invoice, report, cx.wall_latest());
     let known = invoice.extension.row.as_deref();
     if known == Some(&row) || ignores_v4(invoice, &row) {
         return reply;
@@ -179,43 +176,6 @@ fn note_counted_losses_v4(
     if invoice.sums_v4().whole > whole_before {
         for entry in entries_mut_v4(invoice) {
             entry.loss_counted |= own_payment(entry).is_some_and(is_listed);
-        }
-    }
-}
-
-/// Returns the row to store after this report. A closed row keeps its last open amount, which
-/// says whether its payments cover it.
-fn row_after_v4(invoice: &Invoice, report: &ReportRow, now: WallTime) -> Row {
-    let known = invoice.extension.row.as_deref();
-    let submitted = invoice.stated_amount();
-    let mut counted = report.counted.clone();
-    counted.sort_unstable();
-    counted.dedup();
-    let source = report.source.clone();
-    let remainder = report.remainder;
-    let earlier = invoice.closing_v4().filter(|_| invoice.has_closed_row());
-    let closing = Closing {
-        at: earlier.map_or(now, |closing| closing.at),
-        is_void: report.void,
-        had_failed: earlier.map_or(invoice.has_failed(), |closing| closing.had_failed),
-    };
-    if report.closed {
-        Row {
-            source,
-            open: known.and_then(|row| row.open),
-            remainder,
-            counted: known.map(|row| row.counted.clone()).unwrap_or_default(),
-            closed_by: Some(counted),
-            closing: Some(closing),
-        }
-    } else {
-        Row {
-            source,
-            open: Some(report.submit.amount).filter(|open| Some(*open) != submitted),
-            remainder,
-            counted,
-            closed_by: None,
-            closing: invoice.closing_v4(),
         }
     }
 }

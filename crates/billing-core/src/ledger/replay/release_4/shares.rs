@@ -10,10 +10,9 @@
 use billing_types::debt::SharedPayment;
 use billing_types::legacy_entry::Entry;
 use billing_types::limits::{ENTRIES_MAX, LISTED_ASKED_MAX, LISTED_INVOICES_MAX};
-use billing_types::rejection::invalid;
 use billing_types::{
     AmountMinor, AuditEvent, EntryKind, Evidence, InvoiceId, RecordEntry, RecordMoney, Reference,
-    Rejection, Reply, SplitPayment, rule,
+    Rejection, Reply, SplitPayment, invalid, rule,
 };
 
 use super::awaited::record_early_v4;

@@ -3,10 +3,9 @@
 use billing_leases::{Attempt, Proof};
 use billing_types::limits::{CUSTOMER_ATTEMPT_MS, CUSTOMER_ATTEMPTS_A_DAY_MAX, DAY_MS};
 use billing_types::order::BeforeCustomer;
-use billing_types::rejection::invalid;
 use billing_types::{
     AmountMinor, AttemptState, AuditEvent, BeginCharge, ClusterTime, FencingToken,
-    OpenCustomerAttempt, ProviderAccount, Rejection, Reply,
+    OpenCustomerAttempt, ProviderAccount, Rejection, Reply, invalid,
 };
 
 use crate::ledger::attempt::add_open_attempt;

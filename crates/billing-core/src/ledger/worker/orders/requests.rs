@@ -4,11 +4,10 @@ use billing_leases::Attempt;
 use billing_types::extension::InvoiceExtension;
 use billing_types::limits::EARLY_ATTEMPTS_MAX;
 use billing_types::order::{MethodDecline, Order, OrderStage};
-use billing_types::rejection::invalid;
 use billing_types::{
     AmountMinor, AttemptNumber, AttemptOutcome, AuditEvent, FencingToken, OrderView, Owner,
     Priority, Rejection, Reply, RequestCharge, RetryInvoice, StateDebt, SubmitInvoice,
-    UNKNOWN_CUSTOMER, UnpaidCause, rule,
+    UNKNOWN_CUSTOMER, UnpaidCause, invalid, rule,
 };
 
 use crate::ledger::attempt::{check_not_charged, check_same_bill, close_object};

@@ -2,8 +2,7 @@
 //! readers use this file. No rule in `apply` does, so it may change without a new release.
 
 use billing_account::{Account, Book, Line, keeps_nothing};
-use billing_types::journal::{Fact, FactKind, Origin};
-use billing_types::{Doubt, EntryKind, rule};
+use billing_types::{Doubt, EntryKind, Fact, FactKind, Origin, rule};
 
 use crate::ledger::money::takes_totals;
 use crate::ledger::record::{Context, Invoice};

@@ -6,12 +6,11 @@
 
 use billing_account::{Account, standing_facts};
 use billing_types::entry::Row;
-use billing_types::journal::{Fact, FactKind, Origin};
 use billing_types::limits::{DIFFERENCE_AWAITED_MS, ENTRIES_MAX, FACTS_MAX};
-use billing_types::rejection::invalid;
 use billing_types::{
-    AmountMinor, AuditEvent, BooksView, Money, Owner, PaymentLine, Rejection, Reply, ReportReading,
-    RowReading, RowTotal, SourceId, StateDebt, Stated, SubmitInvoice, UnpaidCause, rule,
+    AmountMinor, AuditEvent, BooksView, Fact, FactKind, Money, Origin, Owner, PaymentLine,
+    Rejection, Reply, ReportReading, RowReading, RowTotal, SourceId, StateDebt, Stated,
+    SubmitInvoice, UnpaidCause, invalid, rule,
 };
 
 use super::missing_total::needs_total;

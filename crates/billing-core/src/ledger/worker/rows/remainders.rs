@@ -7,12 +7,10 @@
 
 use billing_account::disputed_outside_payment;
 use billing_types::entry::{Closing, Row};
-use billing_types::journal::FactKind;
 use billing_types::limits::{ENTRIES_MAX, FACTS_MAX, FACTS_RESERVED, SOURCES_MAX};
-use billing_types::rejection::invalid;
 use billing_types::{
-    AuditEvent, Owner, Reference, RegisterSource, Rejection, Reply, ReportRow, SourceId, StateDebt,
-    SubmitInvoice, WallTime, rule,
+    AuditEvent, FactKind, Owner, Reference, RegisterSource, Rejection, Reply, ReportRow, SourceId,
+    StateDebt, SubmitInvoice, WallTime, invalid, rule,
 };
 
 use crate::ledger::attempt::check_same_bill;
@@ -273,7 +271,7 @@ pub(crate) fn follows_row(invoice: &Invoice, report: &ReportRow) -> Result<bool,
 
 /// Returns the row to store after this report. A closed row keeps its last open amount, which
 /// says whether its payments cover it.
-fn row_after(invoice: &Invoice, report: &ReportRow, now: WallTime) -> Row {
+pub(crate) fn row_after(invoice: &Invoice, report: &ReportRow, now: WallTime) -> Row {
     let known = invoice.extension.row.as_deref();
     let submitted = invoice.stated_amount();
     let counted = counted_ids(report);

@@ -6,10 +6,10 @@
 //! rise is accepted or the row is corrected. An unresolved attempt goes on to its end first.
 
 use billing_types::entry::Row;
-use billing_types::journal::{Fact, FactKind, Origin};
 use billing_types::limits::FACTS_MAX;
-use billing_types::rejection::invalid;
-use billing_types::{AmountMinor, AuditEvent, Rejection, Reply, ReportRise, Rise};
+use billing_types::{
+    AmountMinor, AuditEvent, Fact, FactKind, Origin, Rejection, Reply, ReportRise, Rise, invalid,
+};
 
 use super::readings::accept_reading;
 use super::remainders::{check_bounds, check_source, counted_ids, follows_row};
