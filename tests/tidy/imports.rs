@@ -32,13 +32,28 @@ impl Modules {
         Self(modules)
     }
 
-    /// Each circle, as the imports that form it.
-    pub fn circles(&self) -> Vec<Vec<String>> {
-        let imports: BTreeMap<_, _> = self
+    /// Each import from one module by another, with the names that it takes.
+    pub fn all_imports(&self) -> impl Iterator<Item = (String, String, BTreeSet<String>)> {
+        self.0.keys().flat_map(|from| {
+            let imports = self.imports(from).into_iter();
+            imports.map(|(to, names)| (from.join("::"), to.join("::"), names))
+        })
+    }
+
+    /// Each circle, as the imports that form it. Leaves out each import for which `is_exempt` holds,
+    /// given the two modules and the name.
+    pub fn circles(&self, is_exempt: impl Fn(&str, &str, &str) -> bool) -> Vec<Vec<String>> {
+        let mut imports: BTreeMap<_, _> = self
             .0
             .keys()
             .map(|module| (module, self.imports(module)))
             .collect();
+        for (from, targets) in &mut imports {
+            targets.retain(|to, names| {
+                let is_exempt = |name: &String| is_exempt(&from.join("::"), &to.join("::"), name);
+                names.is_empty() || !names.iter().all(is_exempt)
+            });
+        }
         let reached: BTreeMap<_, _> = self
             .0
             .keys()
@@ -201,7 +216,8 @@ fn a_circle_is_found_through_groups_and_re_exports() {
             ),
             ("b.rs", in_b),
         ];
-        Modules::new(files.map(|(file, text)| (file.to_owned(), text.to_owned()))).circles()
+        Modules::new(files.map(|(file, text)| (file.to_owned(), text.to_owned())))
+            .circles(|_, _, _| false)
     };
     assert_eq!(circles("// crate::A").len(), 0);
     let expected = [

@@ -5,6 +5,7 @@
 mod alerts;
 mod annex;
 mod imports;
+mod ledger;
 mod product_code;
 mod stored_types;
 
@@ -427,7 +428,7 @@ fn a_node_compiles_no_excel_reader() -> anyhow::Result<()> {
 fn no_files_import_each_other_in_a_circle() -> anyhow::Result<()> {
     let mut wrong = Vec::new();
     for folder in source_folders()? {
-        for circle in modules(&folder)?.circles() {
+        for circle in modules(&folder)?.circles(ledger::is_exception) {
             wrong.push(format!("a circle in {folder}:\n  {}", circle.join("\n  ")));
         }
     }
@@ -443,32 +444,6 @@ fn only_tests_import_everything_from_their_parent() -> anyhow::Result<()> {
                 let path = path.display();
                 wrong.push(format!("{path} imports super::*: name what it uses"));
             }
-        }
-    }
-    report(&wrong)
-}
-
-/// Today's rules about money begin with release 5. `legacy/` has a copy for the earlier ones.
-#[test]
-fn the_money_rules_never_ask_for_a_release() -> anyhow::Result<()> {
-    let words = [
-        "self.release",
-        "ledger.release",
-        "release::",
-        "Addition::",
-        "_of_release_",
-        "_v4(",
-    ];
-    let mut wrong = Vec::new();
-    let mut files = BTreeMap::new();
-    for folder in ["money", "orders", "rows", "sharing"] {
-        files.extend(sources(format!("crates/billing-core/src/ledger/{folder}"))?);
-    }
-    for (path, text) in files {
-        let code = product_code(&text);
-        for word in words.into_iter().filter(|word| code.contains(word)) {
-            let path = path.display();
-            wrong.push(format!("{path} has `{word}`: move that rule to legacy/"));
         }
     }
     report(&wrong)

@@ -75,7 +75,7 @@ pub struct Account {
     /// and no operator has requeued it since. Only an operator starts the next charge.
     pub is_stopped_by_loss: bool,
     /// The higher amount of the row that is in question. [`Account::new`] leaves the questions about
-    /// a row open, because they are no facts: see `views.rs`.
+    /// a row open, because they are no facts: the ledger adds them.
     pub rise: Option<AmountMinor>,
     /// Set while the money of the void row is in question: an invoice that may be its copy.
     pub copy: Option<InvoiceId>,

@@ -1,5 +1,5 @@
 //! What the leader reads to find one payment id on two invoices. The rules are in
-//! `ledger/own_charge/shared_ids.rs`. See docs/internals/own-payments.md.
+//! `ledger/money/unchecked.rs`. See docs/internals/own-payments.md.
 
 use crate::command::QuestionPayment;
 use crate::ids::{InvoiceId, Reference, WallTime};

@@ -1,5 +1,5 @@
 //! The two books of an invoice from a user's table: what its row says, and the total that the ledger
-//! has taken from it. The rules are in `ledger/rows/`. See
+//! has taken from it. The rules are in `ledger/worker/rows/`. See
 //! docs/stripe/internals/totals.md.
 //!
 //! All amounts are minor units. *Other money* is what the table counts as paid, and the ledger has no

@@ -1,5 +1,5 @@
 //! The journal of an invoice: the facts about its money, in the order in which the ledger heard of
-//! them. The list only grows. `ledger/money/account.rs` computes the balance from it.
+//! them. The list only grows. `billing-account` computes the balance from it.
 //!
 //! A fact's *position* is its index in the list. These types are stored, so a new variant goes to
 //! the end.

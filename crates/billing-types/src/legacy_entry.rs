@@ -1,5 +1,5 @@
 //! How releases 3 and 4 store an invoice's money: entries with their conclusions. Since release 5,
-//! `journal.rs` takes their place. The rules are in `ledger/legacy/release_4/`.
+//! `journal.rs` takes their place. The rules are in `ledger/replay/release_4/`.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,5 @@
 //! The provider's signs that a restore has lost a change of an invoice. The rule is in
-//! `ledger/money/lost_changes.rs`.
+//! `ledger/worker/lost_changes.rs`.
 
 use std::fmt;
 

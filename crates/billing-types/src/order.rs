@@ -1,5 +1,5 @@
 //! What the ledger keeps of an application's charge request, which the code calls an *order*, and
-//! of a payment by the customer. The rules are in `ledger/orders/`.
+//! of a payment by the customer. The rules are in `ledger/worker/orders/`.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,6 @@
 //! The types of the two questions about a table's row: it asks for more than before, or it is void
-//! and still has money. The rules are in `ledger/rows/`: `rises.rs` and `void_rows.rs`.
+//! and still has money. The rules are in `ledger/worker/rows/rises.rs` and
+//! `ledger/sharing/void_rows.rs`.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,5 @@
 //! The differences that a reconciliation or a worker's scan has found, as the ledger keeps them until
-//! a later one finds them gone. The rule is in `ledger/collection/findings.rs`.
+//! a later one finds them gone. The rule is in `ledger/apply/findings.rs`.
 
 use serde::{Deserialize, Serialize};
 

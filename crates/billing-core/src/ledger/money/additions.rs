@@ -1,9 +1,11 @@
-//! The places at which the money rules of later releases leave those of release 5. Each is one
-//! named branch, so that the rules themselves ask for no release.
+//! The steps that releases after 5 have added to the rules about money. Each is one named branch, so that
+//! those rules themselves ask for no release.
 
-use billing_types::Addition;
+use billing_account::Account;
+use billing_leases::Attempt;
+use billing_types::{Addition, AmountMinor, Reference};
 
-use crate::ledger::record::{Context, InvoiceHandle};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Whether an operator who keeps a part payment of a cancelled invoice leaves the rest cancelled.
 /// Release 5 takes that part for the whole debt, and keeps no second payment.
@@ -45,4 +47,71 @@ pub(super) fn count_excess_alarm(cx: &mut Context) {
 /// Whether every node knows rows with a total.
 pub(crate) fn takes_totals(cx: &Context) -> bool {
     cx.extension.totals_since.is_some()
+}
+
+/// Whether the attempt can wait days for its pending payment or its look-up.
+pub(super) fn may_wait_for_days(cx: &Context, attempt: &Attempt) -> bool {
+    attempt.own().is_some() && cx.has(Addition::OwnPayments)
+}
+
+/// Lets a cancelled invoice need a person if a loss has lowered what it keeps. `account` is that
+/// after the change of money, and `owed_before` is from before it.
+pub(super) fn note_late_return(
+    cx: &Context,
+    invoice: &mut InvoiceHandle,
+    account: &Account,
+    owed_before: u64,
+) {
+    if account.book.has_one_sum {
+        return;
+    }
+    let owed = account.balance.owed;
+    let kept = invoice.extension.kept_before_return;
+    let is_late_return =
+        account.is_cancelled_by_operator() && owed < owed_before && account.ends_with_loss();
+    if is_late_return && cx.has(Addition::LateReturns) {
+        invoice.change().extension.kept_before_return = kept.max(Some(owed_before));
+    } else if kept.is_some_and(|kept| kept <= owed) {
+        // The money has come back, as after a won dispute.
+        invoice.change().extension.kept_before_return = None;
+    }
+}
+
+pub(super) fn lacks_one_sum(cx: &Context, invoice: &Invoice) -> bool {
+    cx.has(Addition::OneSum)
+        && invoice.has_own_charges()
+        && invoice.submission.is_some()
+        && !invoice.has_one_sum()
+}
+
+/// Lets the invoice need a person, unless its overpayment covers the refund. `amount` is None if
+/// the ledger has heard only of the failure. The journal's limit bounds the list.
+pub(super) fn note_failed_refund(
+    cx: &Context,
+    invoice: &mut InvoiceHandle,
+    refund: &Reference,
+    amount: Option<u64>,
+) {
+    // The review of a cancelled invoice would only ask again whether the money was owed.
+    let account = invoice.account();
+    let is_in_review =
+        account.sums.excess() >= amount.unwrap_or(1) && !account.fits_cancelled_debt();
+    if cx.has(Addition::FailedRefunds) && !is_in_review {
+        let failed = &mut invoice.change().extension.failed_refunds;
+        failed.get_or_insert_default().push(refund.clone());
+    }
+}
+
+/// Whether the debt has had any correction, or another sum is owed than was stated, as after a
+/// late fee. The ledger does not keep each former amount.
+fn has_changed_debt(invoice: &Invoice) -> bool {
+    let stated = invoice.stated_amount().map(AmountMinor::get);
+    invoice.stated().is_some_and(|stated| stated.revision > 1)
+        || stated.is_some_and(|amount| amount != invoice.balance().owed)
+}
+
+/// Whether an overpayment of any size may be meant for this invoice, because the customer may have
+/// paid its former amount. Release 6 stops it only for one that covers all that is due.
+pub(crate) fn waits_for_any_excess(cx: &Context, invoice: &Invoice) -> bool {
+    cx.has(Addition::ChangedDebtsWait) && has_changed_debt(invoice)
 }

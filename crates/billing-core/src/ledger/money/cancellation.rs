@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use billing_account::Account;
-use billing_leases::Attempt;
 use billing_types::entry::Closing;
 use billing_types::{
-    Addition, AttemptNumber, AttemptState, AuditEvent, Awaited, CancelDebt, FactKind, FencingToken,
+    AttemptNumber, AttemptState, AuditEvent, Awaited, CancelDebt, FactKind, FencingToken,
     Rejection, Reply, ReviewReason, StopReason,
 };
 
-use super::additions::cancels_credited;
+use super::additions::{cancels_credited, may_wait_for_days};
 use super::journal::{append_fact, follow_journal, open_journal};
 use super::one_sum::adopt_one_sum;
 use super::status::{MoneyChangeCause, decide_status, review_reason, suspend_schedule};
@@ -215,9 +214,4 @@ fn is_in_review_for_row_alone(invoice: &Invoice) -> bool {
         Phase::Review(ReviewReason::RowRaised | ReviewReason::VoidRow)
     );
     is_about_row && invoice.unresolved_attempt().is_none() && invoice.balance().due > 0
-}
-
-/// Whether the attempt can wait days for its pending payment or its look-up.
-fn may_wait_for_days(cx: &Context, attempt: &Attempt) -> bool {
-    attempt.own().is_some() && cx.has(Addition::OwnPayments)
 }

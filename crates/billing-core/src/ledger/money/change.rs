@@ -3,14 +3,13 @@
 
 use billing_account::{Account, Question};
 use billing_types::limits::CORRECTION_GRACE_MS;
-use billing_types::{
-    Addition, AuditEvent, Fact, FactKind, LostChangeKind, OwnDebt, Rejection, Reply, rule,
-};
+use billing_types::{AuditEvent, Fact, FactKind, LostChangeKind, OwnDebt, Rejection, Reply, rule};
 
+use super::additions::{lacks_one_sum, note_late_return};
 use super::after_attempt::{after_attempt, forget_amount_refusals};
 use super::early_entries::match_early_entries;
 use super::journal::{append_by_ledger, append_fact, follow_journal, open_journal};
-use super::one_sum::{adopt_one_sum, lacks_one_sum};
+use super::one_sum::adopt_one_sum;
 use super::payers::{answer_payer_questions, asks_about_payer};
 use super::status::{
     MoneyChangeCause, decide_status, is_in_review_for_lost_change, is_stopped_by_loss,
@@ -18,29 +17,6 @@ use super::status::{
 };
 use crate::ledger::attempt::{close_invoice, close_object, end_request, withdraw_outdated};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
-
-/// Lets a cancelled invoice need a person if a loss has lowered what it keeps. `account` is that
-/// after the change of money, and `owed_before` is from before it.
-fn note_late_return(
-    cx: &Context,
-    invoice: &mut InvoiceHandle,
-    account: &Account,
-    owed_before: u64,
-) {
-    if account.book.has_one_sum {
-        return;
-    }
-    let owed = account.balance.owed;
-    let kept = invoice.extension.kept_before_return;
-    let is_late_return =
-        account.is_cancelled_by_operator() && owed < owed_before && account.ends_with_loss();
-    if is_late_return && cx.has(Addition::LateReturns) {
-        invoice.change().extension.kept_before_return = kept.max(Some(owed_before));
-    } else if kept.is_some_and(|kept| kept <= owed) {
-        // The money has come back, as after a won dispute.
-        invoice.change().extension.kept_before_return = None;
-    }
-}
 
 /// Gives an own invoice the one sum if it lacks that, and brings its status in line.
 pub(crate) fn follow_one_sum(cx: &mut Context, invoice: &mut InvoiceHandle) {

@@ -44,7 +44,7 @@ mod unchecked;
 mod undo;
 mod waivers;
 
-pub(super) use additions::takes_totals;
+pub(super) use additions::{takes_totals, waits_for_any_excess};
 pub(super) use after_attempt::{
     after_attempt, forget_amount_refusals, needs_operator_to_restart, reopen_contradicted_attempt,
 };

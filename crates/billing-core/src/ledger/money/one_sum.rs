@@ -1,19 +1,13 @@
 //! Marks the journal of an own invoice, from where on it has one sum. See docs/internals/own-sum.md.
 
 use billing_account::{Account, Question};
-use billing_types::{Addition, EntryKind, Fact, FactKind, Origin};
+use billing_types::{EntryKind, Fact, FactKind, Origin};
 
+use super::additions::lacks_one_sum;
 use super::journal::{append_by_ledger, new_fact, open_journal};
 use super::older::one_sum::{count_accepted_version, count_waiting_total};
 use super::waivers::{add_waiver, explain_refunds};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
-
-pub(super) fn lacks_one_sum(cx: &Context, invoice: &Invoice) -> bool {
-    cx.has(Addition::OneSum)
-        && invoice.has_own_charges()
-        && invoice.submission.is_some()
-        && !invoice.has_one_sum()
-}
 
 /// Gives an own invoice the one sum, if it lacks that. The caller must then decide its status.
 pub(super) fn adopt_one_sum(cx: &mut Context, invoice: &mut InvoiceHandle) {

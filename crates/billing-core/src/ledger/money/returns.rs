@@ -2,11 +2,12 @@
 
 use billing_account::{Account, Line};
 use billing_types::{
-    Addition, AmountMinor, AuditEvent, Detail, DisputeStage, Doubt, EntryKind, Evidence, Fact,
-    FactKind, InvoiceStatus, Money, Origin, PaymentNews, Posting, RecordEntry, Reference,
-    Rejection, Reply, ReportOnPayment, VoidReason, invalid,
+    AmountMinor, AuditEvent, Detail, DisputeStage, Doubt, EntryKind, Evidence, Fact, FactKind,
+    InvoiceStatus, Money, Origin, PaymentNews, Posting, RecordEntry, Reference, Rejection, Reply,
+    ReportOnPayment, VoidReason, invalid,
 };
 
+use super::additions::note_failed_refund;
 use super::change::change_money;
 use super::doubts::doubt_money_back;
 use super::journal::{
@@ -261,23 +262,5 @@ pub(crate) fn payment_of<'a>(
             Err(invalid("payment_id", "that of a recorded payment"))
         }
         payment => Ok(payment),
-    }
-}
-
-/// Lets the invoice need a person, unless its overpayment covers the refund. `amount` is None if
-/// the ledger has heard only of the failure. The journal's limit bounds the list.
-fn note_failed_refund(
-    cx: &Context,
-    invoice: &mut InvoiceHandle,
-    refund: &Reference,
-    amount: Option<u64>,
-) {
-    // The review of a cancelled invoice would only ask again whether the money was owed.
-    let account = invoice.account();
-    let is_in_review =
-        account.sums.excess() >= amount.unwrap_or(1) && !account.fits_cancelled_debt();
-    if cx.has(Addition::FailedRefunds) && !is_in_review {
-        let failed = &mut invoice.change().extension.failed_refunds;
-        failed.get_or_insert_default().push(refund.clone());
     }
 }

@@ -177,7 +177,7 @@ impl Charge {
 /// The order of claims: earlier due date, then higher priority, then earlier submission.
 pub(crate) type DueKey = (WallTime, std::cmp::Reverse<Priority>, u64);
 
-/// The index entries that a record has, or should have. `index.rs` computes them.
+/// The index entries that a record has, or should have. `tables/index.rs` computes them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct IndexEntries {
     pub status: Option<InvoiceStatus>,

@@ -11,14 +11,14 @@
 use billing_types::debt::SharedPayment;
 use billing_types::limits::{ENTRIES_MAX, LISTED_ASKED_MAX, LISTED_INVOICES_MAX};
 use billing_types::{
-    Addition, AmountMinor, EntryKind, FactKind, InvoiceId, RecordCustomerPayment, RecordMoney,
-    Reference, Rejection, Reply, invalid, rule,
+    AmountMinor, EntryKind, FactKind, InvoiceId, RecordCustomerPayment, RecordMoney, Reference,
+    Rejection, Reply, invalid, rule,
 };
 
 use crate::ledger::Ledger;
 use crate::ledger::money::{
     MoneyChangeCause, change_money, check_entry, is_new_of_other_customer, record_early,
-    record_entry,
+    record_entry, waits_for_any_excess,
 };
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, RecordedPayment};
 use crate::ledger::tables::SearchKey;
@@ -314,14 +314,6 @@ fn payment_lists(invoice: &Invoice, id: &Reference, other: &InvoiceId) -> bool {
     offer.is_some_and(|offer| offer.listed.iter().flatten().any(|listed| listed == other))
 }
 
-/// Whether the debt has had any correction, or another sum is owed than was stated, as after a
-/// late fee. The ledger does not keep each former amount.
-fn has_changed_debt(invoice: &Invoice) -> bool {
-    let stated = invoice.stated_amount().map(AmountMinor::get);
-    invoice.stated().is_some_and(|stated| stated.revision > 1)
-        || stated.is_some_and(|amount| amount != invoice.balance().owed)
-}
-
 /// Returns how much of this payment was not refunded, disputed or given to another invoice.
 fn left_of(invoice: &Invoice, id: &Reference) -> u64 {
     invoice
@@ -340,12 +332,6 @@ fn may_have_some_of(invoice: &Invoice, id: &Reference) -> bool {
 
 pub(super) fn stop_awaiting(invoice: &mut Invoice, payment: &RecordedPayment) {
     invoice.change_sharing(|sharing| sharing.questions.retain(|question| question != payment));
-}
-
-/// Whether an overpayment of any size may be meant for this invoice, because the customer may have
-/// paid its former amount. Release 6 stops it only for one that covers all that is due.
-fn waits_for_any_excess(cx: &Context, invoice: &Invoice) -> bool {
-    cx.has(Addition::ChangedDebtsWait) && has_changed_debt(invoice)
 }
 
 impl Ledger {

@@ -3,6 +3,7 @@
 
 pub(crate) mod audit_records;
 pub(crate) mod damage;
+mod new_invoices;
 mod packing;
 
 use std::collections::BTreeSet;

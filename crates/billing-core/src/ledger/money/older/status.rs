@@ -87,7 +87,6 @@ fn is_paid_by_row_v4(invoice: &Invoice) -> bool {
         && invoice.entries_v4().iter().any(is_ours)
 }
 
-/// Whether it was FAILED when its row was closed, and no operator has requeued it since.
 fn had_failed_v4(invoice: &Invoice) -> bool {
     invoice
         .closing_v4()

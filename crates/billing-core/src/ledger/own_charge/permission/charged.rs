@@ -118,7 +118,7 @@ fn record_lost_payment(
 }
 
 /// Whether the payment was pending, has failed or has lost money. A holder's word against a strike
-/// does not count, because it opens the attempt again: see `reopen.rs`.
+/// does not count, because it opens the attempt again: see `contradict_person`.
 fn has_history(invoice: &Invoice, report: &Report<'_>) -> bool {
     let is_lost = loss_of(invoice, report.payment).is_some();
     let is_against_strike = || {

@@ -291,7 +291,6 @@ impl Invoice {
         }
     }
 
-    /// Why an operator must decide about the money of this invoice. None: no need.
     pub(crate) fn review_reason_v4(&self, balance: &Balance) -> Option<ReviewReason> {
         let entries = self.entries_v4();
         let question = entries

@@ -1,4 +1,4 @@
-//! Keeps the entries, holds and cancellations that arrive before their invoice is submitted. The
+//! Keeps the entries that arrive before their invoice is submitted. The
 //! ledger draws no conclusion from them until an owner states the debt, which says how much is
 //! owed.
 //!
@@ -16,12 +16,6 @@ use crate::ledger::Ledger;
 use crate::ledger::money::{MoneyChangeCauseV4, check_entry};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
-/// Records an entry that may arrive before its invoice. If the debt is not stated yet, the
-/// entry waits for it. For example, the customer transfers 30 before the application states 80.
-/// Then 50 is due.
-///
-/// The entry is marked for review if it expects another owner or customer than the earlier
-/// ones. Refunds, disputes and the entries of a stated debt go to `record_entry_v4`.
 pub(super) fn record_early_v4(
     ledger: &mut Ledger,
     record: &RecordEntry,
@@ -68,9 +62,6 @@ pub(super) fn admit_early_entries_v4(cx: &mut Context, invoice: &mut InvoiceHand
     }
 }
 
-/// Counts an early entry that is in review, because an operator says that it belongs to this
-/// debt. A transfer of 30 then leaves 50 of 80 due. Refused unless the debt is stated, and the
-/// entry has an amount in its currency.
 pub(super) fn confirm_early_entry_v4(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,

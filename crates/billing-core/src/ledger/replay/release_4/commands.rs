@@ -27,9 +27,6 @@ use crate::ledger::money::{
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, UNCHANGED};
 use crate::ledger::worker::{check_may_charge, needs_attempt, place_order};
 
-/// Cancels the unpaid rest of an invoice, ends its lease, and asks the workers to cancel a
-/// provider object that can still be paid. A repeat changes nothing. Refused while an attempt
-/// is unresolved, if the invoice is PAID, or if its payments are in REVIEW.
 pub(super) fn cancel_v4(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
@@ -133,13 +130,6 @@ pub(super) fn requeue_v4(
     })
 }
 
-/// Retries an invoice with the customer's default payment method, in place of the method that
-/// the charge request named. For example, that card has expired, and the customer has a new
-/// default.
-///
-/// The method changes only between attempts: while one is unresolved, 80 may still come from
-/// the old card. Also refused while the invoice is leased, and unless it has a charge request
-/// that was answered.
 pub(super) fn retry_with_default_method_v4(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
@@ -169,10 +159,6 @@ pub(super) fn retry_with_default_method_v4(
     Ok(reply)
 }
 
-/// Records that the customer has paid the rest in another way. The payment is a transfer, and
-/// takes the next attempt number. A repeat with the same reference changes nothing. Refused
-/// while an attempt is unresolved or payments are in REVIEW, and for a PAID invoice without a
-/// gap.
 pub(super) fn mark_paid_v4(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
@@ -236,8 +222,6 @@ pub(super) fn withdraw_invoice_v4(
     request_withdrawal_v4(cx, invoice, withdraw, number)
 }
 
-/// Records the cancellation, and makes the invoice due at once so that a worker cancels the
-/// payment.
 fn request_withdrawal_v4(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
@@ -275,8 +259,6 @@ pub(super) fn record_charge_v4(
     record_outcome_v4(cx, invoice, keyed, charged)
 }
 
-/// Records a payment that an operator has found. If it is recorded already, the operator
-/// thereby confirms that it pays the invoice.
 pub(super) fn resolve_charged_v4(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
@@ -313,11 +295,6 @@ pub(super) fn resolve_charged_v4(
     invoice.status_reply()
 }
 
-/// Stores an application's charge request, so that a worker makes one attempt. Creates the
-/// invoice if it is new, and makes the application its owner. Replies "unchanged" if the
-/// request gets no attempt, and refuses what `takes_request` refuses.
-///
-/// With `only_amount`, the request gets an attempt only while exactly that amount is due.
 pub(super) fn request_charge_v4(
     ledger: &mut Ledger,
     request: &RequestCharge,
@@ -358,8 +335,6 @@ pub(super) fn request_charge_v4(
     })
 }
 
-/// Cancels an invoice like `withdraw_invoice_v4`, and stores the worker's reason. With
-/// `even_if_unknown`, an unknown id becomes CANCELLED, and stays so when its debt is stated.
 pub(super) fn cancel_debt_v4(ledger: &mut Ledger, debt: &CancelDebt) -> Result<Reply, Rejection> {
     let id = &debt.cancel.invoice;
     if debt.even_if_unknown && ledger.invoice(id).is_none_or(Invoice::is_lease_only) {

@@ -62,8 +62,6 @@ pub(super) fn state_debt_v4(ledger: &mut Ledger, debt: &StateDebt) -> Result<Rep
     })
 }
 
-/// Creates an invoice for an operator, and never corrects one. A repeat changes nothing, and
-/// another amount, currency or customer is refused.
 pub(super) fn submit_v4(ledger: &mut Ledger, submit: &SubmitInvoice) -> Result<Reply, Rejection> {
     let known = ledger.invoice(&submit.invoice);
     match known.and_then(|invoice| invoice.submission.as_ref()) {
@@ -72,13 +70,6 @@ pub(super) fn submit_v4(ledger: &mut Ledger, submit: &SubmitInvoice) -> Result<R
     }
 }
 
-/// Stores the first version of a debt, or a correction that the sender may make. Never refuses
-/// the first version. The caller must then call `admit_early_entries_v4`. A repeat changes
-/// nothing.
-///
-/// A correction raises the revision, and remembers a replaced customer. It withdraws an open
-/// attempt, and ends a charge request that waits for its attempt. `check_correctable_v4` has the
-/// states that allow no correction.
 pub(super) fn apply_statement_v4(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
@@ -132,8 +123,6 @@ pub(super) fn apply_statement_v4(
     Ok(Reply::Corrected)
 }
 
-/// Refuses a correction that the state of the invoice rules out. `differs` is the rejection for
-/// another customer or currency on an invoice that has received money.
 fn check_correctable_v4(
     cx: &Context,
     invoice: &Invoice,
@@ -182,8 +171,6 @@ fn check_correctable_v4(
     }
 }
 
-/// Corrects a debt that has attempts, entries or a charge request. Withdraws the open attempt,
-/// and ends a charge request that waits for its attempt.
 fn correct_late_v4(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,

@@ -185,7 +185,6 @@ fn record_payment_v4(
     invoice.status_reply()
 }
 
-/// Records the outcome "charged" of an attempt.
 pub(super) fn record_outcome_v4(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
@@ -282,7 +281,6 @@ fn record_money_in_v4(
     invoice.status_reply()
 }
 
-/// A known payment changes no sum, but it can be news about the unresolved attempt.
 fn repeat_money_in_v4(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
@@ -391,7 +389,6 @@ fn check_by_hand_v4(invoice: &Invoice, record: &RecordEntry) -> Result<bool, Rej
     ))
 }
 
-/// Without an amount, the operator says that the invoice is paid.
 pub(super) fn record_transfer_v4(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
@@ -606,8 +603,6 @@ pub(super) fn remove_entry_v4(
     cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, number);
 }
 
-/// An operator has looked at the payments of an invoice in REVIEW, and they pay it. A second
-/// payment too many must still be refunded or struck, and a part payment stays a part.
 pub(super) fn accept_payments_v4(cx: &mut Context, invoice: &mut InvoiceHandle) {
     let balance = invoice.balance_v4();
     let is_part =

@@ -231,8 +231,6 @@ pub(super) fn end_idle_share_questions_v4(invoice: &mut Invoice) {
     }
 }
 
-/// Changes the invoice's [`Sharing`], and removes it if it is then empty. An empty one would
-/// keep the invoice out of the archive.
 pub(super) fn change_sharing_v4(invoice: &mut Invoice, change: impl FnOnce(&mut Sharing)) {
     let sharing = invoice.extension.sharing.get_or_insert_default();
     change(sharing);

@@ -1,9 +1,9 @@
 //! The rules about money of releases 3 and 4, which store conclusions in the order of arrival.
-//! Nodes replay old log entries with them, and read the records that have no journal yet. Never
-//! change their effect: `tests/released/shop_logs_4.xz` and `replayed_stories.txt` pin it.
+//! Nodes replay old log entries with them. Never change their effect:
+//! `tests/released/shop_logs_4.xz` and `replayed_stories.txt` pin it.
 //!
-//! The methods end in `_v4`, because they share their types with today's rules. Release 3 differs
-//! where they ask `is_of_release_3` or for an [`super::Addition`], and in `release_3.rs`.
+//! A function ends in `_v4`. Without a comment, it has the job of today's function with that name.
+//! Release 3 differs where they ask `is_of_release_3` or for an `Addition`, and in `release_3.rs`.
 
 mod awaited;
 mod cancellation;

@@ -20,12 +20,6 @@ use crate::ledger::money::{MoneyChangeCauseV4, check_owner};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, UNCHANGED};
 use crate::ledger::worker::{check_bounds, check_source, follows_row, has_renamed, row_after};
 
-/// Creates or corrects the invoice of a row, and stores what the row shows now. Refuses an
-/// invoice that belongs to an application or to another table. The table becomes the owner, and
-/// the entries that arrived before the invoice now count.
-///
-/// Once the invoice has an attempt or an entry, the report's amount is only what remains open,
-/// and does not replace the debt. A table may take over the invoices of its former name.
 pub(super) fn report_row_v4(ledger: &mut Ledger, report: &ReportRow) -> Result<Reply, Rejection> {
     check_bounds(report)?;
     ledger.on_invoice_or_new(&report.submit.invoice, report, |cx, invoice, report| {
@@ -180,10 +174,6 @@ fn note_counted_losses_v4(
     }
 }
 
-/// Whether the invoice is PAID and this row must not change it.
-///
-/// A row shows payments and disputes only some time after the ledger. So it changes a PAID
-/// invoice only if it says that a payment was not owed, or that it had counted a lost one.
 fn ignores_v4(invoice: &Invoice, row: &Row) -> bool {
     if invoice.phase != Phase::Paid {
         return false;

@@ -28,8 +28,6 @@ use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 /// The invoice on which a payment is recorded, and the payment's id.
 type RecordedPayment = (InvoiceId, Reference);
 
-/// Records an entry that may arrive before its debt, or name several invoices. If a payment
-/// names other open invoices, they go to REVIEW until an operator splits it.
 pub(super) fn record_money_v4(
     ledger: &mut Ledger,
     money: &RecordMoney,
@@ -61,9 +59,6 @@ pub(super) fn record_money_v4(
     Ok(status.map_or(reply, |status| Reply::Status { status }))
 }
 
-/// Puts the open invoices that a payment lists into REVIEW, and with them the payment's own
-/// invoice if that is open. For example, a payment of 50 lists invoices of 80 and 50. Neither
-/// is charged until an operator has decided.
 fn review_listed_invoices_v4<'a>(
     ledger: &mut Ledger,
     payment: &RecordedPayment,
@@ -183,8 +178,6 @@ fn earlier_excesses_v4(ledger: &Ledger, id: &InvoiceId) -> Vec<RecordedPayment> 
     payments
 }
 
-/// Puts an invoice into REVIEW until an operator splits this payment. Returns false, and
-/// changes nothing, if the invoice is unknown or nothing is due on it.
 fn review_for_split_v4(ledger: &mut Ledger, id: &InvoiceId, payment: &RecordedPayment) -> bool {
     if ledger
         .invoice(id)
@@ -205,8 +198,6 @@ fn review_for_split_v4(ledger: &mut Ledger, id: &InvoiceId, payment: &RecordedPa
     true
 }
 
-/// Ends the invoice's wait for the split of this payment. An invoice that is still open goes on
-/// as before the review.
 fn end_split_review_v4(cx: &mut Context, invoice: &mut InvoiceHandle, payment: &RecordedPayment) {
     if !invoice.awaits_split(payment) {
         return;
@@ -227,8 +218,6 @@ fn end_split_review_v4(cx: &mut Context, invoice: &mut InvoiceHandle, payment: &
     invoice.change().reopen_order();
 }
 
-/// Ends the reviews for a payment that has nothing left to split, or that no other invoice
-/// waits for. For example, its excess of 50 was refunded, kept or given away.
 fn end_idle_questions_v4(ledger: &mut Ledger, payment: &RecordedPayment, lists_others: bool) {
     let (holder, id) = payment;
     let Some(paid) = ledger.invoice(holder) else {
@@ -461,7 +450,6 @@ fn excess_v4(invoice: &Invoice) -> u64 {
     balance.paid.saturating_sub(balance.refunded + balance.owed)
 }
 
-/// Returns how much of this payment was not refunded, disputed or given to another invoice.
 fn left_of_v4(invoice: &Invoice, id: &Reference) -> u64 {
     entry_v4(invoice, id)
         .filter(|entry| !entry.struck)

@@ -1,5 +1,5 @@
-//! Says when a row without a total needs one, and hides what the ledger would have to guess. Only
-//! readers use this file. No rule in `apply` does, so it may change without a new release.
+//! Says when a row without a total needs one, and which excess the ledger would have to guess. Changes
+//! nothing.
 
 use billing_account::{Account, Book, Line, keeps_nothing};
 use billing_types::{Doubt, EntryKind, Fact, FactKind, Origin, rule};

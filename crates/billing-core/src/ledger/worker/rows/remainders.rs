@@ -2,7 +2,7 @@
 //!
 //! A worker reports each row: its open amount, and the payments that it *counts*, which means that
 //! the table has already taken them into account. A report that says something new is a fact of the
-//! journal, and `debt_without_total.rs` works out its meaning. A row is *closed* if it owes
+//! journal, and `billing-account` works out its meaning. A row is *closed* if it owes
 //! nothing.
 
 use billing_account::disputed_outside_payment;
