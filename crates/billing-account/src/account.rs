@@ -71,11 +71,11 @@ pub struct Account {
     pub questions: Vec<(Reference, Question)>,
     pub purposes: Purposes,
     pub rule_change: Option<RuleChange>,
-    /// Money went back, was struck or was split off, or the debt rose, while the invoice was closed,
-    /// and no operator has requeued it since. Only an operator starts the next charge.
+    /// Money went back, was struck or was split off, or the debt rose, while the invoice was
+    /// closed, and no operator has requeued it since. Only an operator starts the next charge.
     pub is_stopped_by_loss: bool,
-    /// The higher amount of the row that is in question. [`Account::new`] leaves the questions about
-    /// a row open, because they are no facts: the ledger adds them.
+    /// The higher amount of the row that is in question. [`Account::new`] leaves the questions
+    /// about a row open, because they are no facts: the ledger adds them.
     pub rise: Option<AmountMinor>,
     /// Set while the money of the void row is in question: an invoice that may be its copy.
     pub copy: Option<InvoiceId>,
@@ -186,7 +186,6 @@ impl Account {
         }
     }
 
-    /// Whether a question about the row is open.
     pub fn asks_about_row(&self) -> bool {
         self.rise.is_some() || self.copy.is_some()
     }
@@ -277,8 +276,8 @@ impl Account {
                 .is_some_and(|cancelled| !cancelled.by_row && !cancelled.keeps_nothing)
     }
 
-    /// Whether all that is too much would be owed without an operator's cancellation. For example, an
-    /// invoice of 80 is cancelled to stop its card, and the customer then transfers the 80.
+    /// Whether all that is too much would be owed without an operator's cancellation. For example,
+    /// an invoice of 80 is cancelled to stop its card, and the customer then transfers the 80.
     pub fn fits_cancelled_debt(&self) -> bool {
         let balance = &self.balance;
         self.is_cancelled_by_operator()
@@ -287,7 +286,8 @@ impl Account {
             && balance.paid <= self.sums.whole + balance.refunded
     }
 
-    /// Whether the money has paid an own invoice, and is only too much because its total has fallen.
+    /// Whether the money has paid an own invoice, and is only too much because its total has
+    /// fallen.
     pub fn is_above_lower_total(&self) -> bool {
         let balance = &self.balance;
         let totals = self.book.statements.iter().map(|total| total.amount);
@@ -329,7 +329,6 @@ impl Account {
             .is_some_and(|question| question != Question::RefundPurpose)
     }
 
-    /// Returns the entries with this question.
     pub fn asked(&self, wanted: Question) -> impl Iterator<Item = &Reference> {
         self.questions
             .iter()
@@ -337,7 +336,6 @@ impl Account {
             .map(|(entry, _)| entry)
     }
 
-    /// Whether it has this question about any entry.
     pub fn asks(&self, question: Question) -> bool {
         self.asked(question).next().is_some()
     }

@@ -399,8 +399,8 @@ impl Book {
         }
     }
 
-    /// Voids each second id of a payment: while it is in question, and once an operator has joined it
-    /// to that payment. The payment then gets its refunds and disputes.
+    /// Voids each second id of a payment: while it is in question, and once an operator has joined
+    /// it to that payment. The payment then gets its refunds and disputes.
     fn void_second_ids(&mut self, facts: &[Numbered<'_>]) {
         for line in &mut self.lines {
             if let Some((Doubt::SecondId, position)) = line.doubt {
@@ -637,7 +637,6 @@ impl Book {
         }
     }
 
-    /// The waivers that still count.
     pub fn standing_waivers(&self) -> impl Iterator<Item = &WaiverLine> + Clone {
         self.waivers.iter().filter(|line| line.ended_at.is_none())
     }
@@ -657,11 +656,11 @@ impl Book {
         (date.day.is_none() && recorded_at == Some(date.at)) || self.lines.iter().any(is_implied_by)
     }
 
-    /// Takes a row's total. It ends the cancellation by a closed row, and new sums replace an accepted
-    /// one. A person's total also says that no shortfall is hidden.
+    /// Takes a row's total. It ends the cancellation by a closed row, and new sums replace an
+    /// accepted one. A person's total also says that no shortfall is hidden.
     ///
-    /// A listed payment is other money until the ledger records it. For example, the row has 30 paid
-    /// as `pi_1`. After the webhook of `pi_1` those 30 are an entry, and the other money is 0.
+    /// A listed payment is other money until the ledger records it. For example, the row has 30
+    /// paid as `pi_1`. After the webhook of `pi_1` those 30 are an entry, and the other money is 0.
     fn read_total(&mut self, position: usize, recorded_at: Option<WallTime>, total: &RowTotal) {
         let recorded_since: u64 = self
             .lines
@@ -852,7 +851,6 @@ impl Returned {
         found.map_or(0, |(_, returned)| refund.amount.min(*returned))
     }
 
-    /// What all refunds have returned.
     pub fn total(&self) -> u64 {
         self.0.iter().map(|(_, returned)| returned).sum()
     }

@@ -1,5 +1,5 @@
-//! What a row's total changes in the sums of its invoice: which money a void row keeps, and how much
-//! of an excess is sure. Changes nothing. See docs/stripe/internals/totals.md.
+//! What a row's total changes in the sums of its invoice: which money a void row keeps, and how
+//! much of an excess is sure. Changes nothing. See docs/stripe/internals/totals.md.
 
 use billing_types::books::RowTotal;
 use billing_types::entry::{Balance, EntryKind};
@@ -12,9 +12,9 @@ use crate::book::{Book, Line, TotalLine};
 /// Returns the money that stays owed of a debt that is given up, or None if the whole debt stands.
 /// `kept`: the entries that an operator's cancellation keeps.
 ///
-/// A void row keeps the payments that it lists, or all up to a person's total. Other money always stays, because the table has taken
-/// it for this debt. For example, a row of 80 is voided with a deposit of 30 while we charge 50.
-/// Then 30 are owed, and our 50 are to be refunded.
+/// A void row keeps the payments that it lists, or all up to a person's total. Other money always
+/// stays, because the table has taken it for this debt. For example, a row of 80 is voided with a
+/// deposit of 30 while we charge 50. Then 30 are owed, and our 50 are to be refunded.
 pub(crate) fn kept_with_total(book: &Book, total: &RowTotal, kept: Option<u64>) -> Option<u64> {
     if keeps_nothing(book) {
         return Some(total.other);

@@ -231,8 +231,8 @@ impl RowHistory {
         }
     }
 
-    /// Reads an accepted rise as a report, which leaves the row open or closed. Unlike a fall, a rise
-    /// is no sign that the row has taken a payment.
+    /// Reads an accepted rise as a report, which leaves the row open or closed. Unlike a fall, a
+    /// rise is no sign that the row has taken a payment.
     ///
     /// For example, a row of 80 rises to 85 while we charge 80. Then 5 are due, without a question
     /// about our 80.
@@ -541,7 +541,6 @@ fn was_void(facts: &[Fact], id: &Reference) -> bool {
     })
 }
 
-/// Adds the id to the list, or removes it.
 fn set(ids: &mut Vec<Reference>, id: &Reference, is_member: bool) {
     ids.retain(|other| other != id);
     if is_member {

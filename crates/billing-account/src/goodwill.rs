@@ -29,12 +29,12 @@ enum Order {
     Unclear,
 }
 
-/// Returns two accounts of the refunds: one in which they have returned the least in all, and one in
-/// which they have returned the most.
+/// Returns two accounts of the refunds: one in which they have returned the least in all, and one
+/// in which they have returned the most.
 ///
-/// A single refund can have returned more in the first account. For example, 20 too many came before
-/// or after one refund of 20, and surely before a second one. The first account has 0 and 20, and the
-/// other one 20 and 0. Both add up alike, so the ledger does not ask.
+/// A single refund can have returned more in the first account. For example, 20 too many came
+/// before or after one refund of 20, and surely before a second one. The first account has 0 and
+/// 20, and the other one 20 and 0. Both add up alike, so the ledger does not ask.
 pub(crate) fn purposes(journal: &[Fact], book: &Book) -> Purposes {
     let mut refunds: Vec<&Line> = book.refunds().collect();
     refunds.sort_by_key(|refund| (refund.at(), refund.position));
@@ -97,10 +97,11 @@ impl<'a> Refund<'a> {
         }
     }
 
-    /// Returns what the refund has returned by a person's answer or the upgrade, unless that is outdated.
+    /// Returns what the refund has returned by a person's answer or the upgrade, unless that is
+    /// outdated.
     ///
-    /// A person only says yes or no, and the ledger stores the amount that follows from its facts. So
-    /// the amount ends when those change. Only a person's "all of it was a gift" stays.
+    /// A person only says yes or no, and the ledger stores the amount that follows from its facts.
+    /// So the amount ends when those change. Only a person's "all of it was a gift" stays.
     fn answer(&self) -> Option<u64> {
         let returned = self.line.explained?;
         let facts = standing_facts(self.journal, |_| true);
@@ -246,8 +247,8 @@ impl<'a> Refund<'a> {
     /// Returns what each total, credit note and waiver adds to the excess.
     ///
     /// A shop may refund first, and lower its invoice later. So a later fall of the refund's amount
-    /// counts as earlier, and any other fall is unclear. A fall that only takes a later rise back is
-    /// neither.
+    /// counts as earlier, and any other fall is unclear. A fall that only takes a later rise back
+    /// is neither.
     fn changes_of_debt(&self) -> Vec<(i64, Order)> {
         let book = self.book;
         let mut events = Vec::new();

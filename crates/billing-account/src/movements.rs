@@ -129,8 +129,8 @@ pub struct OtherMoneyChange {
 
 /// Returns the changes that add up to the other money. Each counts when the ledger heard of it.
 ///
-/// Other money that becomes an entry is taken back at the time of the last rise. For example, the row
-/// has 30 as `pi_1` on 30 November, and the webhook comes on 1 December. November then has the
+/// Other money that becomes an entry is taken back at the time of the last rise. For example, the
+/// row has 30 as `pi_1` on 30 November, and the webhook comes on 1 December. November then has the
 /// movement of 30, and no other money.
 pub fn other_money_changes(journal: &[Fact], currency: Option<Currency>) -> Vec<OtherMoneyChange> {
     let has_other = |fact: &Fact| matches!(&fact.kind, FactKind::Total(total) if total.other > 0);

@@ -91,8 +91,8 @@ fn at_least_zero(amount: i64) -> u64 {
     amount.max(0).unsigned_abs()
 }
 
-/// Returns the total less the credit notes, after the fact at `position`. Before the first statement,
-/// its total counts.
+/// Returns the total less the credit notes, after the fact at `position`. Before the first
+/// statement, its total counts.
 pub(crate) fn whole_at(book: &Book, position: usize) -> i64 {
     let mut statements = book.statements.iter();
     let newest = statements.rfind(|statement| statement.position <= position);
@@ -164,8 +164,8 @@ fn owed_with(book: &Book, position: usize, covered: i64) -> i64 {
 /// `change`.
 /// A fall shrinks it, and a rise shrinks a kept excess. Neither grows again.
 ///
-/// For example, an invoice of 49 is cancelled with 30 paid, which gives up 19. After a credit note of
-/// 9, only 10 are given up, and the customer gets nothing back.
+/// For example, an invoice of 49 is cancelled with 30 paid, which gives up 19. After a credit note
+/// of 9, only 10 are given up, and the customer gets nothing back.
 fn after_change(given_up: i64, change: i64) -> i64 {
     if given_up > 0 {
         (given_up + change).clamp(0, given_up)
@@ -221,11 +221,11 @@ struct Paid {
     is_in_full: bool,
 }
 
-/// Follows the journal, and returns the money that has paid the invoice. None: it was never paid, or
-/// has lost that money since, or a person has reopened it. `gap` counts as covered.
+/// Follows the journal, and returns the money that has paid the invoice. None: it was never paid,
+/// or has lost that money since, or a person has reopened it. `gap` counts as covered.
 ///
-/// An invoice is paid once all that is owed is covered, or a payment has taken all that was due when
-/// it began. For example, a fee raises 49 to 54 while a debit of 49 runs. That debit pays the
+/// An invoice is paid once all that is owed is covered, or a payment has taken all that was due
+/// when it began. For example, a fee raises 49 to 54 while a debit of 49 runs. That debit pays the
 /// invoice, and the 5 stay open.
 fn paid_in(book: &Book, returned: &Returned, gap: i64) -> Option<Paid> {
     let stated_at = book.statements.first()?.position;
@@ -292,9 +292,9 @@ pub(crate) fn changes(book: &Book) -> Vec<usize> {
 }
 
 /// Whether money was given up that this payment has brought after all: the payment is dated before
-/// the cancellation or the waiver and was reported after it, or its return was reversed since, or the
-/// cancellation follows a reopening and may be a late repeat. Only a person knows whether the merchant
-/// keeps that money.
+/// the cancellation or the waiver and was reported after it, or its return was reversed since, or
+/// the cancellation follows a reopening and may be a late repeat. Only a person knows whether the
+/// merchant keeps that money.
 pub(crate) fn was_given_up_in_vain(book: &Book, payment: &Line) -> bool {
     let waivers = book.standing_waivers();
     let kept_at = waivers

@@ -35,7 +35,8 @@ impl Purposes {
             .push((id.clone(), below_most.unwrap_or(most)));
     }
 
-    /// Exchanges both bounds of the newest refund. It returns less if earlier ones have returned more.
+    /// Exchanges both bounds of the newest refund. It returns less if earlier ones have returned
+    /// more.
     pub(crate) fn swap_newest_bounds(&mut self) {
         if let Some((least, most)) = self.least.0.last_mut().zip(self.most.0.last_mut()) {
             std::mem::swap(least, most);

@@ -2,8 +2,8 @@
 //!
 //! A refund has returned an overpayment as far as there was one, and the rest was a gift. That
 //! matters once money is missing: a returned overpayment is owed again, and a gift never is. The
-//! provider does not say which it was, so the ledger looks at the overpayment from each [`Vantage`].
-//! If they disagree, each of their answers is possible.
+//! provider does not say which it was, so the ledger looks at the overpayment from each
+//! [`Vantage`]. If they disagree, each of their answers is possible.
 //!
 //! For example, a transfer of 80 overpays an invoice, the merchant refunds 80, and the transfer is
 //! then struck. By the dates the refund was a gift, but the ledger had shown an overpayment.
@@ -145,7 +145,8 @@ impl<'a> Past<'a> {
     }
 
     /// Returns the past as the newest total shows it, if that is the first, is higher, or has less
-    /// other money. A rise enters the journal only with its answer, so it may be older than the refund.
+    /// other money. A rise enters the journal only with its answer, so it may be older than the
+    /// refund.
     ///
     /// For example, a transfer of 80 stood in both books when 20 were refunded. A person has said
     /// since that it came only once, so the 20 may have been a gift.
@@ -165,7 +166,8 @@ impl<'a> Past<'a> {
 
     fn select(&self, vantage: Vantage) -> Selection {
         let journal = self.journal;
-        // Money may come before its debt, and is then compared with the first statement and its row.
+        // Money may come before its debt, and is then compared with the first statement and its
+        // row.
         let first_debt = self
             .book
             .statements

@@ -62,15 +62,16 @@ impl Account {
         by_row.then_some(StopReason::RowClosed)
     }
 
-    /// As [`Account::stop_reason`], and also for a void row with a total, which needs no cancellation.
+    /// As [`Account::stop_reason`], and also for a void row with a total, which needs no
+    /// cancellation.
     pub fn shown_stop_reason(&self) -> Option<StopReason> {
         let by_row = self.is_void() && self.book.cancellation.is_none() && !self.is_paid();
         self.stop_reason()
             .or(by_row.then_some(StopReason::RowClosed))
     }
 
-    /// Whether transfers have paid a cancelled invoice. Only the merchant knows whether they go back.
-    /// A payment at the provider keeps its sum to refund, by which applications refund it.
+    /// Whether transfers have paid a cancelled invoice. Only the merchant knows whether they go
+    /// back. A payment at the provider keeps its sum to refund, by which applications refund it.
     pub fn is_cancelled_debt_paid(&self) -> bool {
         let was_given_up = |own: OwnSum| -own.open <= own.given_up;
         self.fits_cancelled_debt()

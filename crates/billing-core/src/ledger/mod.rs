@@ -1,9 +1,9 @@
-//! The ledger and its entry point, [`Ledger::apply`], which passes each command of a log entry to its
-//! rule. See docs/internals/ledger.md.
+//! The ledger and its entry point, [`Ledger::apply`], which passes each command of a log entry to
+//! its rule. See docs/internals/ledger.md.
 //!
-//! A *rule* is a function of one invoice and of a `Context`, which has the clocks, the settings, the
-//! release and the audit log. Only the folders above the line know the [`Ledger`], and so can reach a
-//! second invoice. A folder imports only from those below it, and `tests/tidy` checks that.
+//! A *rule* is a function of one invoice and of a `Context`, which has the clocks, the settings,
+//! the release and the audit log. Only the folders above the line know the [`Ledger`], and so can
+//! reach a second invoice. A folder imports only from those below it, and `tests/tidy` checks that.
 //!
 //! ```text
 //! apply/  query/  sharing/   the dispatch of commands, the reads, the rules across invoices
@@ -17,13 +17,14 @@
 //! money/                     facts enter the journal; older/ converts old records
 //! attempt/                   opens and ends attempts, and closes invoices
 //! lease/                     reads and ends an invoice's lease
-//! record/                    the invoice and the context; older/ only decodes
+//! record/                    the invoice and the context; older/ reads old records
 //! ```
 //!
 //! The crate `billing-leases` has the leases and the attempts, and `billing-account` has the sums.
 //!
-//! A *release* with a number is a version of the cluster's rules and formats. `rule!(Name)` is `true`
-//! in every shipped build. See `release.rs`, `addition.rs` and `rules.rs` in `billing-types`.
+//! A *release* with a number is a version of the cluster's rules and formats. `rule!(Name)` is
+//! `true` in every shipped build. See `release.rs`, `addition.rs` and `rules.rs` in
+//! `billing-types`.
 
 mod apply;
 mod attempt;

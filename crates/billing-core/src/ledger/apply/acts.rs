@@ -1,5 +1,5 @@
-//! Passes each action of an operator to its rule, unless the invoice has changed since the operator has
-//! seen it.
+//! Passes each action of an operator to its rule, unless the invoice has changed since the operator
+//! has seen it.
 
 use billing_account::Account;
 use billing_types::{

@@ -1,5 +1,5 @@
-//! Writes to the audit log that an invoice needs a person, once for each reason, and when that ends.
-//! Applications read these records as events.
+//! Writes to the audit log that an invoice needs a person, once for each reason, and when that
+//! ends. Applications read these records as events.
 //!
 //! A reason that a command causes is announced with that command. Time and the absence of workers
 //! cause the others, so the leader looks for those and proposes `AnnounceNeeds`.

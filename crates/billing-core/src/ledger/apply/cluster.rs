@@ -1,5 +1,5 @@
-//! The operator's commands for the whole ledger: bootstrap, restore, allow charges, pause providers and
-//! finish an upgrade. Each one is audited, and none ends a charge attempt.
+//! The operator's commands for the whole ledger: bootstrap, restore, allow charges, pause providers
+//! and finish an upgrade. Each one is audited, and none ends a charge attempt.
 //!
 //! The *lost log* is the part of the Raft log after a backup, which a restore of that backup lacks.
 
@@ -46,7 +46,7 @@ impl Ledger {
                     "in use on every node: finish the upgrade",
                 ));
             }
-            // `bootstrap` refuses a second one.
+            // `bootstrap_ledger` refuses a second one.
             Command::Bootstrap(_) | Command::BootstrapWithin(_) | Command::BootstrapNamed(_) => {
                 true
             }
@@ -59,27 +59,62 @@ impl Ledger {
             Err(Rejection::NotBootstrapped)
         }
     }
-}
 
-/// Bootstraps the ledger with a limit for all TTLs.
-pub(super) fn bootstrap_within(
-    cx: &mut Context,
-    within: &BootstrapWithin,
-) -> Result<Reply, Rejection> {
-    if cx.scalars.ledger_id.is_none() {
-        cx.config.ttl_max = within.ttl_max;
+    /// Puts a ledger that was read from a backup into service.
+    ///
+    /// The ledger does not know the leases and charges since the backup. So all sessions and leases
+    /// end, new tokens are above all old ones, no lease is granted for the longest TTL, and no
+    /// charge begins or continues until an operator allows it. Attempt numbers and so idempotency
+    /// keys may repeat. The provider then answers with the charge that it made under the old key.
+    pub(super) fn restore(&mut self, restore: &Restore) -> Result<Reply, Rejection> {
+        let ledger_id = self
+            .cx
+            .scalars
+            .ledger_id
+            .clone()
+            .ok_or(Rejection::NotBootstrapped)?;
+        self.cx.append_ledger_audit(AuditEvent::Restored {
+            reason: restore.reason.clone(),
+        });
+        if rule!(RestoreSkipsTokens) {
+            jump_tokens(&mut self.cx);
+        }
+        self.cx.extension.replaced_by = None;
+        self.cx.extension.given_up_cluster = None;
+        self.cx.scalars.charges_allowed = false;
+        self.cx.scalars.grants_from = self.cx.scalars.now.plus(self.cx.config.ttl_max.get());
+        self.cx.scalars.old_keys_until = FOREVER;
+        billing_leases::end_all_sessions(self);
+        Ok(Reply::Restored { ledger_id })
     }
-    bootstrap_ledger(cx, &within.bootstrap)
+
+    /// Starts to use the rules of a newer release, and sets how many PAID and CANCELLED invoices
+    /// and audit records stay in memory. Does nothing unless the release is newer. Writes no audit
+    /// record before the bootstrap, because a new cluster was not upgraded.
+    pub(super) fn finish_upgrade(&mut self, finish: &FinishUpgrade) -> Reply {
+        if finish.release > self.cx.release {
+            self.cx.release = finish.release;
+            if self.cx.release >= TOTALS {
+                let now = self.cx.scalars.wall;
+                self.cx.extension.totals_since.get_or_insert(now);
+            }
+            self.archive.totals.kept = finish.settled_kept;
+            let audit_kept = finish.audit_kept as usize;
+            self.cx.config.audit_records_max = self.cx.config.audit_records_max.min(audit_kept);
+            if self.cx.scalars.ledger_id.is_some() {
+                self.cx.append_ledger_audit(AuditEvent::UpgradeFinished {
+                    release: finish.release,
+                });
+            }
+        }
+        Reply::Done
+    }
 }
 
-/// Bootstraps the ledger with a name that no other ledger has.
-pub(super) fn bootstrap_named(
-    cx: &mut Context,
-    named: &BootstrapNamed,
-) -> Result<Reply, Rejection> {
-    let reply = bootstrap_within(cx, &named.within)?;
-    cx.extension.drawn_name = Some(named.drawn);
-    Ok(reply)
+/// Whether the command needs a newer release than the one in use, and so must wait for the end
+/// of an upgrade. A command of release 2 always passes, because that release had no such check.
+fn is_too_new(cx: &Context, command: &Command) -> bool {
+    command.min_release() > cx.release.max(BALANCES - 1)
 }
 
 /// Gives a new ledger its id, and starts its fencing tokens above those of any earlier ledger.
@@ -114,34 +149,25 @@ pub(super) fn bootstrap_ledger(
     })
 }
 
-impl Ledger {
-    /// Puts a ledger that was read from a backup into service.
-    ///
-    /// The ledger does not know the leases and charges since the backup. So all sessions and leases
-    /// end, new tokens are above all old ones, no lease is granted for the longest TTL, and no
-    /// charge begins or continues until an operator allows it. Attempt numbers and so idempotency
-    /// keys may repeat. The provider then answers with the charge that it made under the old key.
-    pub(super) fn restore(&mut self, restore: &Restore) -> Result<Reply, Rejection> {
-        let ledger_id = self
-            .cx
-            .scalars
-            .ledger_id
-            .clone()
-            .ok_or(Rejection::NotBootstrapped)?;
-        self.cx.append_ledger_audit(AuditEvent::Restored {
-            reason: restore.reason.clone(),
-        });
-        if rule!(RestoreSkipsTokens) {
-            jump_tokens(&mut self.cx);
-        }
-        self.cx.extension.replaced_by = None;
-        self.cx.extension.given_up_cluster = None;
-        self.cx.scalars.charges_allowed = false;
-        self.cx.scalars.grants_from = self.cx.scalars.now.plus(self.cx.config.ttl_max.get());
-        self.cx.scalars.old_keys_until = FOREVER;
-        billing_leases::end_all_sessions(self);
-        Ok(Reply::Restored { ledger_id })
+/// Like [`bootstrap_ledger`], with a limit for all TTLs.
+pub(super) fn bootstrap_within(
+    cx: &mut Context,
+    within: &BootstrapWithin,
+) -> Result<Reply, Rejection> {
+    if cx.scalars.ledger_id.is_none() {
+        cx.config.ttl_max = within.ttl_max;
     }
+    bootstrap_ledger(cx, &within.bootstrap)
+}
+
+/// Like [`bootstrap_ledger`], with a name that no other ledger has.
+pub(super) fn bootstrap_named(
+    cx: &mut Context,
+    named: &BootstrapNamed,
+) -> Result<Reply, Rejection> {
+    let reply = bootstrap_within(cx, &named.within)?;
+    cx.extension.drawn_name = Some(named.drawn);
+    Ok(reply)
 }
 
 /// Raises the newest fencing token above every token that a lost log can have granted. See
@@ -203,34 +229,4 @@ pub(super) fn pause_charges(cx: &mut Context, pause: &PauseProvider) -> Reply {
         cx.append_ledger_audit(what);
     }
     Reply::Done
-}
-
-impl Ledger {
-    /// Starts to use the rules of a newer release, and sets how many PAID and CANCELLED invoices
-    /// and audit records stay in memory. Does nothing unless the release is newer. Writes no audit
-    /// record before the bootstrap, because a new cluster was not upgraded.
-    pub(super) fn finish_upgrade(&mut self, finish: &FinishUpgrade) -> Reply {
-        if finish.release > self.cx.release {
-            self.cx.release = finish.release;
-            if self.cx.release >= TOTALS {
-                let now = self.cx.scalars.wall;
-                self.cx.extension.totals_since.get_or_insert(now);
-            }
-            self.archive.totals.kept = finish.settled_kept;
-            let audit_kept = finish.audit_kept as usize;
-            self.cx.config.audit_records_max = self.cx.config.audit_records_max.min(audit_kept);
-            if self.cx.scalars.ledger_id.is_some() {
-                self.cx.append_ledger_audit(AuditEvent::UpgradeFinished {
-                    release: finish.release,
-                });
-            }
-        }
-        Reply::Done
-    }
-}
-
-/// Whether the command needs a newer release than the one in use, and so must wait for the end
-/// of an upgrade. A command of release 2 always passes, because that release had no such check.
-fn is_too_new(cx: &Context, command: &Command) -> bool {
-    command.min_release() > cx.release.max(BALANCES - 1)
 }

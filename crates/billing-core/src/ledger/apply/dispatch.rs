@@ -1,4 +1,4 @@
-//! Passes each command to its rule, with the invoice that it names. Decides nothing itself.
+//! Passes each command to its rule, with the invoice that it names, and then runs the follow-ups.
 
 use billing_types::release::{Formats, JOURNAL};
 use billing_types::{Addition, Command, Origin, OwnCaller, Owner, Rejection, Reply, StateDebt};

@@ -2,8 +2,8 @@
 //!
 //! - `dispatch.rs` has one arm for each command, and `acts.rs` one for each action of an operator.
 //! - `own_charge.rs` has the steps of Begin and of an application's change.
-//! - `host.rs` lends the ledger to `billing-leases`, `claims.rs` leases due invoices to a worker, and
-//!   `time.rs` ends what has expired.
+//! - `host.rs` lends the ledger to `billing-leases`, `claims.rs` leases due invoices to a worker,
+//!   and `time.rs` ends what has expired.
 //! - `self_check.rs`, `announce.rs` and `events.rs` run after each command.
 //! - `cluster.rs`, `replacement.rs` and `findings.rs` have the commands for the whole ledger.
 

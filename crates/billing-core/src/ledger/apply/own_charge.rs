@@ -1,5 +1,5 @@
-//! The steps of an application's commands that need more than one invoice: a lease, a shared payment or
-//! the sum to refund. Each step is a rule in `own_charge/`.
+//! Runs the commands of an application that need the whole ledger: for a lease, a shared payment or
+//! the sum to refund. Their steps are rules in `own_charge/`.
 
 use billing_types::{ChangeOwnInvoice, Command, InvoiceId, Rejection, Reply};
 
@@ -11,8 +11,8 @@ use crate::ledger::own_charge::{
 use crate::ledger::record::Invoice;
 
 impl Ledger {
-    /// Replies with a permission, or with the reason why the caller gets none. A permission comes with
-    /// the lease and an open attempt.
+    /// Replies with a permission, or with the reason why the caller gets none. A permission comes
+    /// with the lease and an open attempt.
     pub(super) fn begin_own_charge(&mut self, begin: &Begin<'_>) -> Result<Reply, Rejection> {
         let id = begin.invoice;
         if let Some(refusal) =

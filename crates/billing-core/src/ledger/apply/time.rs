@@ -36,36 +36,7 @@ impl Ledger {
         self.serve_freed_invoices();
         billing_leases::prune_ended_sessions(self);
     }
-}
 
-/// Handles an invoice whose `IndexEntries::deadline` has passed. Depending on the status, that
-/// ends its lease, its wait for the provider or its back-off, or moves it to REVIEW.
-fn end_invoice_deadline(cx: &mut Context, invoice: &mut InvoiceHandle) {
-    let now = cx.scalars.now;
-
-    match invoice.status() {
-        InvoiceStatus::Processing | InvoiceStatus::Charging => {
-            end_lease(cx, invoice, &LeaseEnd::OwnTtlExpired)
-        }
-        InvoiceStatus::Waiting => {
-            let changed = invoice.change();
-            changed.waiting_until = None;
-            // No back-off, because the provider has named this time.
-            changed.next_try = now;
-            cx.audit_invoice(&invoice.id, AuditEvent::WaitingEnded);
-            review_if_unanswered(cx, invoice);
-        }
-        InvoiceStatus::InDoubt => review_if_unanswered(cx, invoice),
-        // Only the index entries change.
-        InvoiceStatus::Pending
-        | InvoiceStatus::Review
-        | InvoiceStatus::Paid
-        | InvoiceStatus::Failed
-        | InvoiceStatus::Cancelled => {}
-    }
-}
-
-impl Ledger {
     /// Returns how many milliseconds after the last log entry the leader must propose a tick, or
     /// None if no deadline is pending. A change of the leader loses the time since that entry, so
     /// this also limits how late a deadline can be.
@@ -138,5 +109,32 @@ impl Ledger {
             self.remove_if_unneeded(&id);
         }
         self.cx.actor = actor;
+    }
+}
+
+/// Handles an invoice whose `IndexEntries::deadline` has passed. Depending on the status, that
+/// ends its lease, its wait for the provider or its back-off, or moves it to REVIEW.
+fn end_invoice_deadline(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    let now = cx.scalars.now;
+
+    match invoice.status() {
+        InvoiceStatus::Processing | InvoiceStatus::Charging => {
+            end_lease(cx, invoice, &LeaseEnd::OwnTtlExpired)
+        }
+        InvoiceStatus::Waiting => {
+            let changed = invoice.change();
+            changed.waiting_until = None;
+            // No back-off, because the provider has named this time.
+            changed.next_try = now;
+            cx.audit_invoice(&invoice.id, AuditEvent::WaitingEnded);
+            review_if_unanswered(cx, invoice);
+        }
+        InvoiceStatus::InDoubt => review_if_unanswered(cx, invoice),
+        // Only the index entries change.
+        InvoiceStatus::Pending
+        | InvoiceStatus::Review
+        | InvoiceStatus::Paid
+        | InvoiceStatus::Failed
+        | InvoiceStatus::Cancelled => {}
     }
 }

@@ -1,5 +1,5 @@
-//! Opens charge attempts, one at a time for each invoice. The next lease holder continues an unresolved
-//! attempt with the same idempotency key.
+//! Opens charge attempts, one at a time for each invoice. The next lease holder continues an
+//! unresolved attempt with the same idempotency key.
 
 use std::sync::Arc;
 
@@ -15,57 +15,6 @@ use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 /// The provider of [`Terms::manual`]. A person makes such a charge, so it counts as neither live
 /// nor test mode.
 pub(crate) const MANUAL: &str = "manual";
-
-/// Refuses a charge after a bootstrap or restore, until an operator has allowed charges.
-pub(crate) fn check_charges_allowed(cx: &Context) -> Result<(), Rejection> {
-    if cx.scalars.charges_allowed || !rule!(RestoreForbidsCharges) {
-        Ok(())
-    } else {
-        Err(Rejection::ChargesNotAllowed)
-    }
-}
-
-/// Whether a new attempt may begin in this mode. A ledger that has begun a live attempt refuses
-/// test mode, because a test payment must not pay a real invoice. The provider `manual` is
-/// always allowed.
-pub(crate) fn allows_mode(cx: &Context, provider: &ProviderId, live: bool) -> bool {
-    live || cx.extension.live.is_none()
-        || provider.as_str() == MANUAL
-        || !rule!(LiveLedgerRefusesTests)
-}
-
-/// Refuses a charge at this provider while an operator has paused it, or all charges.
-pub(crate) fn check_not_paused(cx: &Context, provider: &ProviderId) -> Result<(), Rejection> {
-    let all = cx.charges_paused.as_ref().map(|(all, why)| (all, why));
-    match all.or_else(|| cx.paused.get_key_value(provider)) {
-        Some((provider, reason)) => Err(Rejection::ProviderPaused {
-            provider: provider.clone(),
-            reason: reason.clone(),
-        }),
-        None => Ok(()),
-    }
-}
-
-/// Lets the holder continue the unresolved attempt with the same idempotency key, and marks the
-/// attempt as taken over. Requests may have been sent already, even under this token: the gate
-/// may have restarted.
-pub(crate) fn take_over(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    begin: &BeginCharge,
-) -> Result<Reply, Rejection> {
-    let number = invoice
-        .change()
-        .slot
-        .take_over(&begin.invoice, begin.token)?;
-    cx.append_audit(
-        AuditEvent::TakenOver,
-        Some(&begin.invoice),
-        begin.token,
-        Some(number),
-    );
-    begun_reply(cx, invoice)
-}
 
 /// Opens the next attempt for the lease holder, notes it in the invoice's charge request,
 /// audits it, and replies with it.
@@ -127,6 +76,27 @@ pub(crate) fn add_open_attempt(
     Ok(number)
 }
 
+/// Lets the holder continue the unresolved attempt with the same idempotency key, and marks the
+/// attempt as taken over. Requests may have been sent already, even under this token: the gate
+/// may have restarted.
+pub(crate) fn take_over(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    begin: &BeginCharge,
+) -> Result<Reply, Rejection> {
+    let number = invoice
+        .change()
+        .slot
+        .take_over(&begin.invoice, begin.token)?;
+    cx.append_audit(
+        AuditEvent::TakenOver,
+        Some(&begin.invoice),
+        begin.token,
+        Some(number),
+    );
+    begun_reply(cx, invoice)
+}
+
 /// Returns the terms to store for a new attempt: the gate's, but for a time after a restore
 /// without `sticky`, the promise that the provider repeats a decline.
 ///
@@ -144,23 +114,25 @@ fn trusted_terms(cx: &Context, terms: &Arc<Terms>) -> Arc<Terms> {
     })
 }
 
+/// Records that the ledger has begun an attempt in live mode, or in test mode. A manual attempt
+/// counts as neither.
+pub(crate) fn note_mode(ledger: &mut LedgerExtension, terms: &Terms) {
+    if terms.provider.as_str() == MANUAL {
+        return;
+    }
+    if terms.live {
+        ledger.live = Some(());
+    } else {
+        ledger.tested = Some(());
+    }
+}
+
 fn begun_reply(cx: &Context, invoice: &Invoice) -> Result<Reply, Rejection> {
     open_attempt_view(cx, invoice)
         .map(|attempt| Reply::Begun(Box::new(attempt)))
         .ok_or_else(|| Rejection::NoOpenAttempt {
             invoice: invoice.id.clone(),
         })
-}
-
-/// Returns how long until a look-up that finds no payment can end this attempt. The look-up
-/// must run under a lease that is granted after that time, by both the cluster time and the
-/// wall clock.
-fn look_up_in_ms(cx: &Context, attempt: &Attempt) -> u64 {
-    let cluster = cx.scalars.now.ms_until(attempt.in_flight_until().plus(1));
-    cluster.max(
-        cx.wall_earliest()
-            .ms_until(attempt.in_flight_until_wall().plus(1)),
-    )
 }
 
 /// Returns the invoice's unresolved attempt as clients see it, or None if it has none.
@@ -191,24 +163,15 @@ pub(crate) fn open_attempt_view(cx: &Context, invoice: &Invoice) -> Option<Charg
     })
 }
 
-/// Records that the ledger has begun an attempt in live mode, or in test mode. A manual attempt
-/// counts as neither.
-pub(crate) fn note_mode(ledger: &mut LedgerExtension, terms: &Terms) {
-    if terms.provider.as_str() == MANUAL {
-        return;
-    }
-    if terms.live {
-        ledger.live = Some(());
-    } else {
-        ledger.tested = Some(());
-    }
-}
-
-/// Refuses own charges during a pause, and after a restore until they are allowed.
-pub(crate) fn check_own_charges_allowed(cx: &Context) -> Result<(), Rejection> {
-    check_charges_allowed(cx)?;
-    cx.lease_settings().check_grants_allowed(cx.scalars.now)?;
-    check_not_paused(cx, &ProviderId::new(MANUAL)?)
+/// Returns how long until a look-up that finds no payment can end this attempt. The look-up
+/// must run under a lease that is granted after that time, by both the cluster time and the
+/// wall clock.
+fn look_up_in_ms(cx: &Context, attempt: &Attempt) -> u64 {
+    let cluster = cx.scalars.now.ms_until(attempt.in_flight_until().plus(1));
+    cluster.max(
+        cx.wall_earliest()
+            .ms_until(attempt.in_flight_until_wall().plus(1)),
+    )
 }
 
 /// Returns how long a request with the key of this own attempt may still succeed, or a further
@@ -221,6 +184,43 @@ pub(crate) fn own_look_up_in_ms(cx: &Context, invoice: &Invoice, attempt: &Attem
     cx.scalars
         .now
         .ms_until(attempt.in_flight_until().max(continued_until))
+}
+
+/// Refuses a charge after a bootstrap or restore, until an operator has allowed charges.
+pub(crate) fn check_charges_allowed(cx: &Context) -> Result<(), Rejection> {
+    if cx.scalars.charges_allowed || !rule!(RestoreForbidsCharges) {
+        Ok(())
+    } else {
+        Err(Rejection::ChargesNotAllowed)
+    }
+}
+
+/// Whether a new attempt may begin in this mode. A ledger that has begun a live attempt refuses
+/// test mode, because a test payment must not pay a real invoice. The provider `manual` is
+/// always allowed.
+pub(crate) fn allows_mode(cx: &Context, provider: &ProviderId, live: bool) -> bool {
+    live || cx.extension.live.is_none()
+        || provider.as_str() == MANUAL
+        || !rule!(LiveLedgerRefusesTests)
+}
+
+/// Refuses a charge at this provider while an operator has paused it, or all charges.
+pub(crate) fn check_not_paused(cx: &Context, provider: &ProviderId) -> Result<(), Rejection> {
+    let all = cx.charges_paused.as_ref().map(|(all, why)| (all, why));
+    match all.or_else(|| cx.paused.get_key_value(provider)) {
+        Some((provider, reason)) => Err(Rejection::ProviderPaused {
+            provider: provider.clone(),
+            reason: reason.clone(),
+        }),
+        None => Ok(()),
+    }
+}
+
+/// Refuses own charges during a pause, and after a restore until they are allowed.
+pub(crate) fn check_own_charges_allowed(cx: &Context) -> Result<(), Rejection> {
+    check_charges_allowed(cx)?;
+    cx.lease_settings().check_grants_allowed(cx.scalars.now)?;
+    check_not_paused(cx, &ProviderId::new(MANUAL)?)
 }
 
 /// Returns the key of one of the invoice's attempts.

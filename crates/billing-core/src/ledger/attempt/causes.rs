@@ -1,8 +1,19 @@
-//! Guesses the cause of a decline from its code. Gates before version 0.5 name no cause, and nor does
-//! a program that calls `SettleCharge` itself.
+//! Guesses the cause of a decline from its code. Gates before version 0.5 name no cause, and nor
+//! does a program that calls `SettleCharge` itself.
 
 use billing_leases::Attempt;
 use billing_types::{DeclineCode, RefusalKind, UNKNOWN_CUSTOMER, UnpaidCause, refusal_kind};
+
+/// Returns the type of the attempt's decline, or None if it has none.
+pub(crate) fn decline_cause(attempt: &Attempt) -> Option<UnpaidCause> {
+    let decline = attempt.decline.as_ref()?;
+    Some(
+        attempt
+            .extension
+            .cause
+            .unwrap_or_else(|| cause_of_code(&decline.code, true)),
+    )
+}
 
 /// Returns the cause that the gates of versions 0.1 to 0.4 have meant by this code. `counted`: the
 /// attempt has used up a retry.
@@ -29,15 +40,4 @@ pub(crate) fn cause_of_code(code: &DeclineCode, counted: bool) -> UnpaidCause {
             _ => UnpaidCause::Held,
         },
     }
-}
-
-/// Returns the type of the attempt's decline, or None if it has none.
-pub(crate) fn decline_cause(attempt: &Attempt) -> Option<UnpaidCause> {
-    let decline = attempt.decline.as_ref()?;
-    Some(
-        attempt
-            .extension
-            .cause
-            .unwrap_or_else(|| cause_of_code(&decline.code, true)),
-    )
 }

@@ -15,12 +15,6 @@ pub(crate) struct NextAttempt {
     pub counted: bool,
 }
 
-/// Whether the customer can still pay in the unresolved attempt. Only a payment or the cancellation
-/// of its provider object then ends the attempt.
-pub(crate) fn waits_for_object(invoice: &Invoice) -> bool {
-    invoice.has_customer_attempt() && invoice.payable_object().is_some()
-}
-
 /// Stores a decline on the unresolved attempt, and returns the proof if the decline is final.
 /// Nothing is stored while the customer can still pay.
 pub(crate) fn record_decline(
@@ -44,6 +38,12 @@ pub(crate) fn record_decline(
 pub(crate) fn keep_wait(wait: &mut Option<Option<RetryInMs>>, retry_in: Option<RetryInMs>) {
     let both = wait.unwrap_or(retry_in).zip(retry_in);
     *wait = Some(both.map(|(earlier, new)| earlier.max(new)));
+}
+
+/// Whether the customer can still pay in the unresolved attempt. Only a payment or the cancellation
+/// of its provider object then ends the attempt.
+pub(crate) fn waits_for_object(invoice: &Invoice) -> bool {
+    invoice.has_customer_attempt() && invoice.payable_object().is_some()
 }
 
 pub(crate) fn withdraw_outdated(cx: &mut Context, invoice: &mut InvoiceHandle) {

@@ -1,4 +1,4 @@
-//! Stores and closes invoices. Never opens or ends a charge attempt.
+//! Stores, closes and reopens invoices, and puts them into REVIEW. Never opens or ends an attempt.
 //!
 //! An invoice's *phase* is its status without regard to leases and attempts: see [`Phase`].
 
@@ -9,33 +9,6 @@ use billing_types::{
 use super::payments::close_object;
 use crate::ledger::lease::end_lease_by_command;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, Submission};
-
-/// Refuses a submission whose amount, currency, customer or due date differs from the recorded one,
-/// and names the first such field. With `due_at` None, any due date is accepted.
-pub(crate) fn check_same_bill(
-    known: &Submission,
-    submit: &SubmitInvoice,
-    due_at: Option<&WallTime>,
-) -> Result<(), Rejection> {
-    let (field, recorded, presented): (&'static str, &dyn ToString, &dyn ToString) =
-        if known.amount != submit.amount {
-            ("amount_minor", &known.amount, &submit.amount)
-        } else if known.currency != submit.currency {
-            ("currency", &known.currency, &submit.currency)
-        } else if known.customer != submit.customer {
-            ("customer_id", &known.customer, &submit.customer)
-        } else if let Some(due_at) = due_at.filter(|due_at| **due_at != known.due_at) {
-            ("due_at", &known.due_at.0, &due_at.0)
-        } else {
-            return Ok(());
-        };
-    Err(Rejection::SubmittedOtherwise {
-        invoice: submit.invoice.clone(),
-        field: field.into(),
-        recorded: recorded.to_string().into(),
-        presented: presented.to_string().into(),
-    })
-}
 
 /// Stores the invoice's customer, amount, currency, due date and priority, for the first time
 /// or as a correction. The caller must have checked that the change is allowed. Audits it, and
@@ -93,44 +66,31 @@ pub(crate) fn store_submission(
     known.map_or(Reply::Submitted { unchanged: false }, |_| Reply::Corrected)
 }
 
-/// Refuses a command if an attempt is unresolved, the invoice is PAID, or an operator must
-/// still decide about a payment.
-pub(crate) fn check_not_charged(invoice: &Invoice) -> Result<(), Rejection> {
-    let id = || invoice.id.clone();
-    if let Some(attempt) = invoice.unresolved_attempt() {
-        return Err(Rejection::AttemptOpen {
-            invoice: id(),
-            number: attempt.number,
-        });
-    }
-    if let Some((_, payment)) = invoice.share_question() {
-        return Err(invoice.charge_recorded(payment));
-    }
-    match (invoice.charges.first(), invoice.phase) {
-        (Some(charge), Phase::Paid) => Err(Rejection::AlreadyPaid {
-            invoice: id(),
-            reference: charge.reference.clone(),
-        }),
-        // Other money has paid its row.
-        (None, Phase::Paid) => Err(invoice.wrong_status("unpaid")),
-        (Some(_), Phase::Review(ReviewReason::LostChange)) => Ok(()),
-        (Some(charge), Phase::Review(_)) => Err(invoice.charge_recorded(&charge.reference)),
-        (Some(_), Phase::Ready | Phase::Failed | Phase::Cancelled) | (None, _) => Ok(()),
-    }
-}
-
-/// Moves the invoice to REVIEW and ends its lease. Unless the reason is an unanswered attempt,
-/// also asks the workers to cancel the provider object.
-pub(crate) fn put_in_review(cx: &mut Context, invoice: &mut InvoiceHandle, reason: ReviewReason) {
-    let changed = invoice.change();
-    changed.set_phase(Phase::Review(reason));
-    changed.waiting_until = None;
-    if reason != ReviewReason::Unanswered {
-        close_object(cx, invoice);
-    }
-    let what = AuditEvent::PutInReview { reason };
-    cx.audit_invoice(&invoice.id, what);
-    end_lease_by_command(cx, invoice);
+/// Refuses a submission whose amount, currency, customer or due date differs from the recorded one,
+/// and names the first such field. With `due_at` None, any due date is accepted.
+pub(crate) fn check_same_bill(
+    known: &Submission,
+    submit: &SubmitInvoice,
+    due_at: Option<&WallTime>,
+) -> Result<(), Rejection> {
+    let (field, recorded, presented): (&'static str, &dyn ToString, &dyn ToString) =
+        if known.amount != submit.amount {
+            ("amount_minor", &known.amount, &submit.amount)
+        } else if known.currency != submit.currency {
+            ("currency", &known.currency, &submit.currency)
+        } else if known.customer != submit.customer {
+            ("customer_id", &known.customer, &submit.customer)
+        } else if let Some(due_at) = due_at.filter(|due_at| **due_at != known.due_at) {
+            ("due_at", &known.due_at.0, &due_at.0)
+        } else {
+            return Ok(());
+        };
+    Err(Rejection::SubmittedOtherwise {
+        invoice: submit.invoice.clone(),
+        field: field.into(),
+        recorded: recorded.to_string().into(),
+        presented: presented.to_string().into(),
+    })
 }
 
 /// Sets the invoice's phase, writes `what` to the audit log, and ends the lease and the wait
@@ -158,6 +118,30 @@ pub(crate) fn close_invoice(
     end_lease_by_command(cx, invoice);
 }
 
+/// Makes the invoice open again, and ends its lease.
+pub(crate) fn reopen_invoice(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    close_invoice(
+        cx,
+        invoice,
+        Phase::Ready,
+        AuditEvent::Requeued { reason: None },
+    );
+}
+
+/// Moves the invoice to REVIEW and ends its lease. Unless the reason is an unanswered attempt,
+/// also asks the workers to cancel the provider object.
+pub(crate) fn put_in_review(cx: &mut Context, invoice: &mut InvoiceHandle, reason: ReviewReason) {
+    let changed = invoice.change();
+    changed.set_phase(Phase::Review(reason));
+    changed.waiting_until = None;
+    if reason != ReviewReason::Unanswered {
+        close_object(cx, invoice);
+    }
+    let what = AuditEvent::PutInReview { reason };
+    cx.audit_invoice(&invoice.id, what);
+    end_lease_by_command(cx, invoice);
+}
+
 /// Moves a free invoice to REVIEW if only an operator can resolve its attempt: the attempt has
 /// no answer, it cannot charge any more, and the provider offers no look-up.
 pub(crate) fn review_if_unanswered(cx: &mut Context, invoice: &mut InvoiceHandle) {
@@ -168,12 +152,28 @@ pub(crate) fn review_if_unanswered(cx: &mut Context, invoice: &mut InvoiceHandle
     }
 }
 
-/// Makes the invoice open again, and ends its lease.
-pub(crate) fn reopen_invoice(cx: &mut Context, invoice: &mut InvoiceHandle) {
-    close_invoice(
-        cx,
-        invoice,
-        Phase::Ready,
-        AuditEvent::Requeued { reason: None },
-    );
+/// Refuses a command if an attempt is unresolved, the invoice is PAID, or an operator must
+/// still decide about a payment.
+pub(crate) fn check_not_charged(invoice: &Invoice) -> Result<(), Rejection> {
+    let id = || invoice.id.clone();
+    if let Some(attempt) = invoice.unresolved_attempt() {
+        return Err(Rejection::AttemptOpen {
+            invoice: id(),
+            number: attempt.number,
+        });
+    }
+    if let Some((_, payment)) = invoice.share_question() {
+        return Err(invoice.charge_recorded(payment));
+    }
+    match (invoice.charges.first(), invoice.phase) {
+        (Some(charge), Phase::Paid) => Err(Rejection::AlreadyPaid {
+            invoice: id(),
+            reference: charge.reference.clone(),
+        }),
+        // Other money has paid its row.
+        (None, Phase::Paid) => Err(invoice.wrong_status("unpaid")),
+        (Some(_), Phase::Review(ReviewReason::LostChange)) => Ok(()),
+        (Some(charge), Phase::Review(_)) => Err(invoice.charge_recorded(&charge.reference)),
+        (Some(_), Phase::Ready | Phase::Failed | Phase::Cancelled) | (None, _) => Ok(()),
+    }
 }

@@ -1,5 +1,5 @@
-//! Ties a reported payment to the attempt and the provider object that have made it, and marks the
-//! objects that workers must cancel. Decides nothing about the balance.
+//! Ties a reported or struck payment to the attempt and the provider object that have made it, and
+//! marks the objects that workers must cancel. Decides nothing about the balance.
 
 use billing_leases::{Attempt, Proof};
 use billing_types::limits::STRUCK_KEPT_MAX;
@@ -30,16 +30,6 @@ impl ReportedAttempt {
     }
 }
 
-/// Asks the workers to cancel the invoice's provider object, if it can still be paid.
-pub(crate) fn close_object(cx: &Context, invoice: &mut InvoiceHandle) {
-    if cx.has(Addition::ClosingObjects)
-        && rule!(ClosedInvoiceClosesObject)
-        && let Some(object) = invoice.payable_object()
-    {
-        invoice.change().extension.object_to_close = Some(object.id.clone());
-    }
-}
-
 /// The unresolved attempt that has made this payment. After a restore, a payment through another
 /// object can have the same key.
 pub(crate) fn attempt_paid_by(
@@ -59,6 +49,16 @@ pub(crate) fn is_held_by(invoice: &Invoice, keyed: Option<ReportedAttempt>) -> b
     keyed.is_some_and(|keyed| {
         keyed.token != FencingToken::NONE && keyed.token == invoice.lease_token()
     })
+}
+
+/// Asks the workers to cancel the invoice's provider object, if it can still be paid.
+pub(crate) fn close_object(cx: &Context, invoice: &mut InvoiceHandle) {
+    if cx.has(Addition::ClosingObjects)
+        && rule!(ClosedInvoiceClosesObject)
+        && let Some(object) = invoice.payable_object()
+    {
+        invoice.change().extension.object_to_close = Some(object.id.clone());
+    }
 }
 
 /// Voids a recorded payment, and marks the attempt and the provider object that made it as
@@ -95,17 +95,6 @@ pub(crate) fn strike_charge(
     Some(number)
 }
 
-/// Writes `amount` into the attempts that have none, and so stand for the invoice's amount. An
-/// attempt for 80 must stay at 80 when the debt becomes 85.
-pub(crate) fn pin_amounts(invoice: &mut Invoice, amount: AmountMinor) {
-    for extension in invoice
-        .slot
-        .extensions_mut(|attempt| attempt.terms.is_some())
-    {
-        extension.amount.get_or_insert(amount);
-    }
-}
-
 /// Ends the own attempt whose only payment is about to be struck, also if that payment has
 /// another number.
 fn strike_from_own_attempt(invoice: &mut Invoice, reference: &Reference, evidence: &Evidence) {
@@ -129,5 +118,16 @@ pub(crate) fn return_to_own_attempt(invoice: &mut Invoice, payment: &Reference) 
     };
     if let Some(attempt) = invoice.attempts().find(has_lost_it) {
         invoice.slot.settle(attempt.number, payment);
+    }
+}
+
+/// Writes `amount` into the attempts that have none, and so stand for the invoice's amount. An
+/// attempt for 80 must stay at 80 when the debt becomes 85.
+pub(crate) fn pin_amounts(invoice: &mut Invoice, amount: AmountMinor) {
+    for extension in invoice
+        .slot
+        .extensions_mut(|attempt| attempt.terms.is_some())
+    {
+        extension.amount.get_or_insert(amount);
     }
 }

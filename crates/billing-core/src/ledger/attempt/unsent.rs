@@ -76,14 +76,15 @@ pub(crate) fn note_new_payer(cx: &Context, invoice: &mut InvoiceHandle) {
     }
 }
 
-/// Whether its schedule is suspended, and it has stayed open only for the application's look-up.
+/// Whether the invoice's schedule is suspended, and it has stayed open only for the application's
+/// look-up.
 pub(crate) fn is_suspended_for_look_up(invoice: &Invoice) -> bool {
     invoice.phase == Phase::Ready
         && invoice.extension.suspended.is_some()
         && invoice.attempts().any(Attempt::has_look_up)
 }
 
-/// Whether its cancellation is recorded, and waits for the application's look-up.
+/// Whether the invoice's cancellation is recorded, and waits for the application's look-up.
 pub(crate) fn awaits_look_up_to_cancel(invoice: &Invoice) -> bool {
     invoice.is_cancelled()
         && invoice.has_withdrawn_attempt()

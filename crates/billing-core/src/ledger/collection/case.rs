@@ -1,5 +1,5 @@
-//! Decides how an invoice gets paid from here on, or why it needs a person. Every list, count, metric
-//! and event about that comes from [`case_of`]. Changes nothing, and no rule about money
+//! Decides how an invoice gets paid from here on, or why it needs a person. Every list, count,
+//! metric and event about that comes from [`case_of`]. Changes nothing, and no rule about money
 //! depends on it.
 
 use billing_leases::Attempt;
@@ -271,8 +271,8 @@ fn obstacle_of(invoice: &Invoice, wall: WallTime) -> Option<PersonReason> {
     lasting_obstacle(invoice)
 }
 
-/// Whether it is held, or asks for its total. Until a person has answered, the customer cannot be
-/// told what to pay.
+/// Whether the invoice is held, or asks for its total. Until a person has answered, the customer
+/// cannot be told what to pay.
 fn awaits_answer(invoice: &Invoice) -> bool {
     lasting_obstacle(invoice) == Some(PersonReason::Held)
         || asks_for_total(invoice, &invoice.account())
@@ -307,7 +307,8 @@ pub(super) fn lasting_reason(cause: UnpaidCause) -> Option<PersonReason> {
     }
 }
 
-/// Returns the refusals of its newest calls, unless the ledger has come to agree with them.
+/// Returns the refusals of the application's newest calls, unless the ledger has come to agree with
+/// them.
 pub(crate) fn standing_refusals(invoice: &Invoice) -> Option<&RefusedBegins> {
     let refused = invoice.extension.refused_begins.as_deref()?;
     let stands = match &refused.cause {
@@ -318,8 +319,8 @@ pub(crate) fn standing_refusals(invoice: &Invoice) -> Option<&RefusedBegins> {
     stands.then_some(refused)
 }
 
-/// Whether its calls have been refused for a day. After a single refusal that time is a week,
-/// as for silence, because one instance may have read old data.
+/// Whether the application's calls have been refused for a day. After a single refusal that time is
+/// a week, as for silence, because one instance may have read old data.
 fn is_refused_for_long(invoice: &Invoice, wall: WallTime) -> bool {
     standing_refusals(invoice).is_some_and(|refused| {
         let patience_ms = if refused.is_repeated {

@@ -1,5 +1,5 @@
-//! Stores why a worker has left an invoice unpaid, and when an operator or an application last asked
-//! for a charge. Opens and ends no attempt.
+//! Stores why a worker has left an invoice unpaid, and when an operator or an application last
+//! asked for a charge. Opens and ends no attempt.
 
 use billing_types::limits::TRIED_METHODS_MAX;
 use billing_types::{

@@ -137,7 +137,7 @@ pub(crate) fn asks_about_version(invoice: &Invoice) -> bool {
         }
 }
 
-/// Whether that is the only question besides an excess, whose sum the answer may change.
+/// Whether a version is the only question besides an excess, whose sum the answer may change.
 pub(crate) fn asks_only_about_version(invoice: &Invoice) -> bool {
     asks_about_version(invoice)
         && invoice.unresolved_attempt().is_none()

@@ -1,4 +1,5 @@
-//! Makes sure that each debt is collected, or that a person is told. See docs/internals/collection.md.
+//! Makes sure that each debt is collected, or that a person is told. See
+//! docs/internals/collection.md.
 //!
 //! - `case.rs` decides how an invoice gets paid from here on, or why it needs a person.
 //! - `matters.rs` finds what needs a person in any status, also on a paid invoice.

@@ -1,5 +1,5 @@
-//! Knows which kinds of workers run. A worker counts from its first claim until its session ends.
-//! Claims do not depend on this record.
+//! Knows which workers run, and which lanes each one serves. A worker counts from its first claim
+//! until its session ends. Claims do not depend on the list of workers.
 
 use billing_types::collection::WorkerGroup;
 use billing_types::limits::{WORKER_GROUPS_MAX, WORKER_SESSIONS_MAX};
@@ -42,16 +42,33 @@ impl Workers<'_> {
     }
 }
 
-/// Returns the invoice's lane for claims, narrowed to the account of a provider object that can
-/// still be paid. Any worker may claim such an invoice, and only that account can charge it.
-fn lane_needed(invoice: &Invoice) -> Lane {
-    let mut lane = invoice.lane();
-    if lane.account == 0
-        && let Some(object) = invoice.payable_object()
-    {
-        lane.account = Lane::of_account(&object.provider, &object.account, object.live);
+/// The lanes whose invoices one worker can charge. A [`Lane`] is the queue of the invoices that
+/// need the same table, provider account and worker version.
+pub(crate) struct ServedLanes {
+    pub source: u64,
+    /// None: the worker names no account.
+    pub account: Option<u64>,
+    /// The ledger allows new attempts in the worker's mode.
+    pub may_begin: bool,
+    /// False: the worker is older than 0.6.
+    pub compares_books: bool,
+}
+
+impl ServedLanes {
+    pub fn contains(&self, lane: &Lane) -> bool {
+        (self.reads(lane) || !rule!(ClaimsFollowSource))
+            && (self.compares_books || !lane.has_books)
+            && match (self.account, lane.account) {
+                (None, _) => !lane.newer_worker,
+                (Some(_), 0) => self.may_begin,
+                (Some(own), other) => own == other || !rule!(ClaimsFollowAccount),
+            }
     }
-    lane
+
+    /// Whether the worker reads the lane's table, or the lane has none.
+    pub fn reads(&self, lane: &Lane) -> bool {
+        lane.source == 0 || lane.source == self.source
+    }
 }
 
 pub(crate) fn running_workers(cx: &Context) -> Workers<'_> {
@@ -128,35 +145,6 @@ pub(crate) fn note_worker(cx: &mut Context, session: SessionId, work: Option<&Cl
     }
 }
 
-/// The lanes whose invoices one worker can charge. A [`Lane`] is the queue of the invoices that need
-/// the same table, provider account and worker version.
-pub(crate) struct ServedLanes {
-    pub source: u64,
-    /// None: the worker names no account.
-    pub account: Option<u64>,
-    /// The ledger allows new attempts in the worker's mode.
-    pub may_begin: bool,
-    /// False: the worker is older than 0.6.
-    pub compares_books: bool,
-}
-
-impl ServedLanes {
-    pub fn contains(&self, lane: &Lane) -> bool {
-        (self.reads(lane) || !rule!(ClaimsFollowSource))
-            && (self.compares_books || !lane.has_books)
-            && match (self.account, lane.account) {
-                (None, _) => !lane.newer_worker,
-                (Some(_), 0) => self.may_begin,
-                (Some(own), other) => own == other || !rule!(ClaimsFollowAccount),
-            }
-    }
-
-    /// Whether the worker reads the lane's table, or the lane has none.
-    pub fn reads(&self, lane: &Lane) -> bool {
-        lane.source == 0 || lane.source == self.source
-    }
-}
-
 /// Returns the lanes whose invoices a worker with this account and table can charge.
 pub(crate) fn lanes_served_by(
     cx: &Context,
@@ -169,4 +157,16 @@ pub(crate) fn lanes_served_by(
         may_begin: account.is_none_or(|own| allows_mode(cx, &own.provider, own.live)),
         compares_books: true,
     }
+}
+
+/// Returns the invoice's lane for claims, narrowed to the account of a provider object that can
+/// still be paid. Any worker may claim such an invoice, and only that account can charge it.
+fn lane_needed(invoice: &Invoice) -> Lane {
+    let mut lane = invoice.lane();
+    if lane.account == 0
+        && let Some(object) = invoice.payable_object()
+    {
+        lane.account = Lane::of_account(&object.provider, &object.account, object.live);
+    }
+    lane
 }

@@ -1,4 +1,4 @@
-//! Lets a rule read and end its invoice's lease. The rules of leases are in the crate `billing-leases`.
+//! Lets a rule read and end its invoice's lease. The crate `billing-leases` has the rules.
 
 use billing_leases::{LeaseEnd, Now, SessionTable, SlotHost};
 use billing_types::{AttemptNumber, AuditEvent, FencingToken, InvoiceId, LeaseView, Rejection};
@@ -35,7 +35,6 @@ pub(crate) fn lease_refusal(invoice: &Invoice) -> Option<Rejection> {
     }
 }
 
-/// Ends the invoice's lease, if any.
 pub(crate) fn end_lease(cx: &mut Context, invoice: &mut InvoiceHandle, how: &LeaseEnd) {
     let id = invoice.id.clone();
     billing_leases::end_lease(cx, &id, invoice, how);

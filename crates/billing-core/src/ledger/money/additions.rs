@@ -1,5 +1,5 @@
-//! The steps that releases after 5 have added to the rules about money. Each is one named branch, so that
-//! those rules themselves ask for no release.
+//! The steps that releases after 5 have added to the rules about money. Each is one named branch,
+//! so that those rules themselves ask for no release.
 
 use billing_account::Account;
 use billing_leases::Attempt;
@@ -102,16 +102,16 @@ pub(super) fn note_failed_refund(
     }
 }
 
+/// Whether an overpayment of any size may be meant for this invoice, because the customer may have
+/// paid its former amount. Release 6 stops it only for one that covers all that is due.
+pub(crate) fn waits_for_any_excess(cx: &Context, invoice: &Invoice) -> bool {
+    cx.has(Addition::ChangedDebtsWait) && has_changed_debt(invoice)
+}
+
 /// Whether the debt has had any correction, or another sum is owed than was stated, as after a
 /// late fee. The ledger does not keep each former amount.
 fn has_changed_debt(invoice: &Invoice) -> bool {
     let stated = invoice.stated_amount().map(AmountMinor::get);
     invoice.stated().is_some_and(|stated| stated.revision > 1)
         || stated.is_some_and(|amount| amount != invoice.balance().owed)
-}
-
-/// Whether an overpayment of any size may be meant for this invoice, because the customer may have
-/// paid its former amount. Release 6 stops it only for one that covers all that is due.
-pub(crate) fn waits_for_any_excess(cx: &Context, invoice: &Invoice) -> bool {
-    cx.has(Addition::ChangedDebtsWait) && has_changed_debt(invoice)
 }

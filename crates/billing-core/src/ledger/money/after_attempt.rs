@@ -9,55 +9,6 @@ use super::journal::open_journal;
 use crate::ledger::attempt::{close_invoice, decline_cause, put_in_review, reopen_invoice};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
-/// Whether a dispute, a strike, an operator's "not charged" or its row has left every restart
-/// of the invoice to an operator.
-pub(crate) fn needs_operator_to_restart(invoice: &Invoice) -> bool {
-    // An outside payment has an attempt number, and no terms.
-    let newest = invoice.attempts().rfind(|own| own.terms.is_some());
-    if newest.is_some_and(|attempt| matches!(attempt.proof, Some(Proof::Person { .. }))) {
-        return true;
-    }
-    let account = invoice.account();
-    let row = invoice.extension.row.as_ref();
-    account.has_lost_money()
-        || account.is_stopped_by_loss
-        || !account.book.open_disputes.is_empty()
-        || row.is_some_and(|row| row.closed_by.is_some() || row.closing.is_some())
-}
-
-/// Forgets the declines that another amount due makes obsolete, and requeues an invoice that
-/// failed because its amount was refused. An application asks for its next attempt by itself.
-///
-/// If the provider has refused 0.30 as too small, the same card may pay 30.00. A card that
-/// lacked 80 may pay 40 at once. A stolen card and a returned debit stay refused.
-pub(crate) fn forget_amount_refusals(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    is_lower: bool,
-) {
-    let changed = invoice.change();
-    let attempts = changed.slot.attempts();
-    if let Some(order) = &mut changed.extension.order {
-        order.declines.retain(|decline| {
-            let attempt = attempts.iter().find(|own| own.number == decline.attempt);
-            match attempt.and_then(decline_cause) {
-                Some(UnpaidCause::AmountRefused) => false,
-                Some(UnpaidCause::LackOfFunds) => !(is_lower && decline.retry_at.is_some()),
-                _ => true,
-            }
-        });
-    }
-    // An outside payment has an attempt number, and no terms.
-    let newest = attempts.iter().rfind(|attempt| attempt.terms.is_some());
-    if newest.and_then(decline_cause) == Some(UnpaidCause::AmountRefused)
-        && changed.phase == Phase::Failed
-        && changed.owner() != Some(Owner::Api)
-        && !needs_operator_to_restart(changed)
-    {
-        reopen_invoice(cx, invoice);
-    }
-}
-
 /// Updates the charge request and the status once no attempt is unresolved. Every rule that can
 /// end an attempt and leave the invoice open must call it.
 ///
@@ -123,4 +74,53 @@ pub(crate) fn reopen_contradicted_attempt(cx: &mut Context, invoice: &mut Invoic
     if !matches!(invoice.phase, Phase::Review(_)) {
         put_in_review(cx, invoice, ReviewReason::Unanswered);
     }
+}
+
+/// Forgets the declines that another amount due makes obsolete, and requeues an invoice that
+/// failed because its amount was refused. An application asks for its next attempt by itself.
+///
+/// If the provider has refused 0.30 as too small, the same card may pay 30.00. A card that
+/// lacked 80 may pay 40 at once. A stolen card and a returned debit stay refused.
+pub(crate) fn forget_amount_refusals(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    is_lower: bool,
+) {
+    let changed = invoice.change();
+    let attempts = changed.slot.attempts();
+    if let Some(order) = &mut changed.extension.order {
+        order.declines.retain(|decline| {
+            let attempt = attempts.iter().find(|own| own.number == decline.attempt);
+            match attempt.and_then(decline_cause) {
+                Some(UnpaidCause::AmountRefused) => false,
+                Some(UnpaidCause::LackOfFunds) => !(is_lower && decline.retry_at.is_some()),
+                _ => true,
+            }
+        });
+    }
+    // An outside payment has an attempt number, and no terms.
+    let newest = attempts.iter().rfind(|attempt| attempt.terms.is_some());
+    if newest.and_then(decline_cause) == Some(UnpaidCause::AmountRefused)
+        && changed.phase == Phase::Failed
+        && changed.owner() != Some(Owner::Api)
+        && !needs_operator_to_restart(changed)
+    {
+        reopen_invoice(cx, invoice);
+    }
+}
+
+/// Whether a dispute, a strike, an operator's "not charged" or its row has left every restart
+/// of the invoice to an operator.
+pub(crate) fn needs_operator_to_restart(invoice: &Invoice) -> bool {
+    // An outside payment has an attempt number, and no terms.
+    let newest = invoice.attempts().rfind(|own| own.terms.is_some());
+    if newest.is_some_and(|attempt| matches!(attempt.proof, Some(Proof::Person { .. }))) {
+        return true;
+    }
+    let account = invoice.account();
+    let row = invoice.extension.row.as_ref();
+    account.has_lost_money()
+        || account.is_stopped_by_loss
+        || !account.book.open_disputes.is_empty()
+        || row.is_some_and(|row| row.closed_by.is_some() || row.closing.is_some())
 }

@@ -1,8 +1,8 @@
-//! Keeps the entries that arrive before their invoice is submitted. The ledger draws no conclusion from
-//! them until an owner states the debt, which says how much is owed.
+//! Keeps the entries that arrive before their invoice is submitted. The ledger draws no conclusion
+//! from them until an owner states the debt, which says how much is owed.
 //!
-//! Such an entry is *early*. [`Awaited`] names the owner and the customer that the debt is expected to
-//! have.
+//! Such an entry is *early*. [`Awaited`] names the owner and the customer that the debt is expected
+//! to have.
 
 use billing_account::{Account, Line};
 use billing_types::{

@@ -21,20 +21,6 @@ use crate::ledger::attempt::{
 use crate::ledger::lease::end_lease_by_command;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
-/// Whether a cancellation needs a withdrawn attempt, because the provider object of an ended
-/// attempt can still be paid, as in the customer's browser. Refuses if the numbers are used up.
-pub(crate) fn needs_withdrawal(invoice: &Invoice) -> Result<bool, Rejection> {
-    let is_needed = invoice.unresolved_attempt().is_none()
-        && invoice.last_terms().is_some()
-        && matches!(invoice.phase, Phase::Ready | Phase::Failed)
-        && invoice.charges.is_empty()
-        && invoice.uncancelled_object().is_some();
-    if is_needed {
-        invoice.next_number()?;
-    }
-    Ok(is_needed)
-}
-
 /// Cancels an invoice like `withdraw_invoice`, and stores the worker's reason. With
 /// `even_if_unknown`, an unknown id becomes CANCELLED, and stays so when its debt is stated.
 pub(crate) fn cancel_debt(
@@ -100,8 +86,8 @@ pub(crate) fn cancel_invoice(
 ///
 /// If no payment can still succeed, the invoice is CANCELLED at once. Otherwise the attempt is
 /// withdrawn: the next holder cancels the payment at the provider, and the invoice then becomes
-/// CANCELLED. If the charge succeeds first, the invoice goes to REVIEW. If only the provider object of an ended attempt can still be paid, the ledger
-/// adds a withdrawn attempt for it.
+/// CANCELLED. If the charge succeeds first, the invoice goes to REVIEW. If only the provider object
+/// of an ended attempt can still be paid, the ledger adds a withdrawn attempt for it.
 pub(crate) fn withdraw_invoice(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
@@ -163,6 +149,20 @@ fn request_withdrawal(
     cx.append_audit(what, Some(id), FencingToken::NONE, Some(number));
     review_if_unanswered(cx, invoice);
     invoice.status_reply()
+}
+
+/// Whether a cancellation needs a withdrawn attempt, because the provider object of an ended
+/// attempt can still be paid, as in the customer's browser. Refuses if the numbers are used up.
+pub(crate) fn needs_withdrawal(invoice: &Invoice) -> Result<bool, Rejection> {
+    let is_needed = invoice.unresolved_attempt().is_none()
+        && invoice.last_terms().is_some()
+        && matches!(invoice.phase, Phase::Ready | Phase::Failed)
+        && invoice.charges.is_empty()
+        && invoice.uncancelled_object().is_some();
+    if is_needed {
+        invoice.next_number()?;
+    }
+    Ok(is_needed)
 }
 
 /// Records the cancellation. [`StopReason::RowClosed`] also closes the invoice's row.

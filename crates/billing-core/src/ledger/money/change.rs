@@ -1,5 +1,5 @@
-//! What follows when a fact joins an invoice's journal: an attempt for the old amount is withdrawn,
-//! its provider object is marked for cancellation, and the balance decides the status.
+//! Runs each change of an invoice's journal, and what follows: an attempt for the old amount is
+//! withdrawn, its provider object is marked for cancellation, and the balance decides the status.
 
 use billing_account::{Account, Question};
 use billing_types::limits::CORRECTION_GRACE_MS;
@@ -17,69 +17,6 @@ use super::status::{
 };
 use crate::ledger::attempt::{close_invoice, close_object, end_request, withdraw_outdated};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
-
-/// Gives an own invoice the one sum if it lacks that, and brings its status in line.
-pub(crate) fn follow_one_sum(cx: &mut Context, invoice: &mut InvoiceHandle) {
-    if lacks_one_sum(cx, invoice) {
-        change_money(cx, invoice, MoneyChangeCause::Other, |_, _| {});
-    }
-}
-
-/// Gives the invoice the one sum before a version with this debt is stored, unless that changes no debt.
-pub(crate) fn adopt_one_sum_for_version(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    debt: &OwnDebt,
-) {
-    if invoice.debt().as_ref() != Some(debt) || invoice.next_debt().is_some() {
-        follow_one_sum(cx, invoice);
-    }
-}
-
-/// Appends these facts in one change of money, and replies with the new status.
-pub(crate) fn append_facts(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    cause: MoneyChangeCause,
-    facts: impl IntoIterator<Item = FactKind>,
-) -> Result<Reply, Rejection> {
-    change_money(cx, invoice, cause, |cx, invoice| {
-        for fact in facts {
-            append_fact(cx, invoice, fact);
-        }
-    });
-    invoice.status_reply()
-}
-
-/// Whether the provider proves the debt: the newest attempt of the lost log has asked this
-/// customer for exactly the amount due, and no worker has cancelled it. An invoice with an
-/// entry or a correction has no proof, because that may be newer than the attempt.
-///
-/// For example, 50 of 80 were declined after a lost transfer of 30. A new transfer of 30 also
-/// leaves 50 due, but only 20 are owed.
-fn explains_lost_change(invoice: &Invoice, account: &Account) -> bool {
-    let Some((debt, change)) = invoice.submission.as_ref().zip(account.lost_change()) else {
-        return false;
-    };
-    let is_corrected = invoice.stated().is_some_and(|stated| stated.revision > 1);
-    if is_corrected || !account.book.lines.is_empty() {
-        return false;
-    }
-    match &change.kind {
-        LostChangeKind::Unpaid {
-            customer,
-            amount,
-            currency,
-        } => {
-            *customer == debt.customer
-                && *currency == debt.currency
-                && amount.get() == account.balance.due
-        }
-        LostChangeKind::Cancelled | LostChangeKind::DebitRefused | LostChangeKind::Unsettled => {
-            false
-        }
-    }
-}
 
 /// Runs `change`, which appends facts to the invoice's journal, and then everything that
 /// follows from them.
@@ -178,6 +115,40 @@ pub(crate) fn change_money(
     }
 }
 
+/// Appends these facts in one change of money, and replies with the new status.
+pub(crate) fn append_facts(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    cause: MoneyChangeCause,
+    facts: impl IntoIterator<Item = FactKind>,
+) -> Result<Reply, Rejection> {
+    change_money(cx, invoice, cause, |cx, invoice| {
+        for fact in facts {
+            append_fact(cx, invoice, fact);
+        }
+    });
+    invoice.status_reply()
+}
+
+/// Gives an own invoice the one sum if it lacks that, and brings its status in line.
+pub(crate) fn follow_one_sum(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    if lacks_one_sum(cx, invoice) {
+        change_money(cx, invoice, MoneyChangeCause::Other, |_, _| {});
+    }
+}
+
+/// Gives the invoice the one sum before a version with this debt is stored, unless that changes no
+/// debt.
+pub(crate) fn adopt_one_sum_for_version(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    debt: &OwnDebt,
+) {
+    if invoice.debt().as_ref() != Some(debt) || invoice.next_debt().is_some() {
+        follow_one_sum(cx, invoice);
+    }
+}
+
 /// Whether an invoice that its row has cancelled is owed again at once, because the row is open
 /// again. Otherwise it stays CANCELLED until a worker requeues it. It does not wait for that if
 /// money has come for it, or if only an operator may charge it again.
@@ -187,6 +158,36 @@ fn has_row_returned(invoice: &Invoice, account: &Account) -> bool {
         && (invoice.phase != Phase::Cancelled
             || needs_operator(invoice, account)
             || review_reason(invoice, account).is_some())
+}
+
+/// Whether the provider proves the debt: the newest attempt of the lost log has asked this
+/// customer for exactly the amount due, and no worker has cancelled it. An invoice with an
+/// entry or a correction has no proof, because that may be newer than the attempt.
+///
+/// For example, 50 of 80 were declined after a lost transfer of 30. A new transfer of 30 also
+/// leaves 50 due, but only 20 are owed.
+fn explains_lost_change(invoice: &Invoice, account: &Account) -> bool {
+    let Some((debt, change)) = invoice.submission.as_ref().zip(account.lost_change()) else {
+        return false;
+    };
+    let is_corrected = invoice.stated().is_some_and(|stated| stated.revision > 1);
+    if is_corrected || !account.book.lines.is_empty() {
+        return false;
+    }
+    match &change.kind {
+        LostChangeKind::Unpaid {
+            customer,
+            amount,
+            currency,
+        } => {
+            *customer == debt.customer
+                && *currency == debt.currency
+                && amount.get() == account.balance.due
+        }
+        LostChangeKind::Cancelled | LostChangeKind::DebitRefused | LostChangeKind::Unsettled => {
+            false
+        }
+    }
 }
 
 /// Notes for `follow_shared_payments` that the money of an invoice with shared payments or a

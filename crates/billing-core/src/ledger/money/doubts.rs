@@ -1,6 +1,6 @@
-//! Asks about a return or a refund of an own invoice that may repeat another one, or may be reversed.
-//! Keeps the dates by which the ledger knows which way its money has last moved.
-//! Finds the news that the ledger could not record.
+//! Asks about a return or a refund of an own invoice that may repeat another one, or may be
+//! reversed. Keeps the dates by which the ledger knows which way its money has last moved, and
+//! finds the news that it could not record.
 
 use billing_account::{Account, Book, Line};
 use billing_types::limits::DAY_MS;
@@ -13,9 +13,42 @@ use billing_types::{
 use super::journal::append_by_ledger;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
-/// Whether the entry has no date of its own.
-pub(crate) fn has_assumed_date(invoice: &Invoice, account: &Account, line: &Line) -> bool {
-    account.book.has_assumed_date(&invoice.journal(), line)
+/// Who has moved money back to the customer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BackKind {
+    /// The bank. The money is owed again.
+    Return,
+    /// The merchant.
+    Refund,
+}
+
+impl BackKind {
+    /// Returns the kind of such an entry for this payment.
+    pub fn of(self, payment: &Reference) -> EntryKind {
+        let payment = payment.clone();
+        match self {
+            Self::Return => EntryKind::Dispute { payment },
+            Self::Refund => EntryKind::Refund { payment },
+        }
+    }
+
+    /// Returns the kind of this entry, or None if it takes no money back.
+    pub(crate) fn of_line(line: &Line) -> Option<Self> {
+        match line.kind() {
+            EntryKind::Dispute { .. } => Some(Self::Return),
+            EntryKind::Refund { .. } => Some(Self::Refund),
+            EntryKind::Payment | EntryKind::Transfer | EntryKind::CreditNote => None,
+        }
+    }
+}
+
+/// Which way the money of a return or a refund has moved.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Direction {
+    /// To the customer.
+    Taken,
+    /// To the merchant again.
+    Reversed,
 }
 
 /// Raises the questions that follow when this entry of an own invoice is recorded or struck. The
@@ -58,75 +91,6 @@ pub(crate) fn doubt_money_back(cx: &mut Context, invoice: &mut InvoiceHandle, id
     }
 }
 
-/// Returns the entries of this kind and amount that count.
-pub(crate) fn twins(
-    account: &Account,
-    kind: BackKind,
-    amount: AmountMinor,
-) -> impl Iterator<Item = &Line> {
-    account.book.lines.iter().filter(move |line| {
-        line.counts && BackKind::of_line(line) == Some(kind) && line.posting.amount == Some(amount)
-    })
-}
-
-/// Returns the typed one of this entry and its twin, if the other is the provider's. A twin has the
-/// same amount, or is another return of the same payment.
-///
-/// For example, a clerk types a return of 30, and the provider reports it as 35. Without a question,
-/// a retry would charge both.
-fn typed_twin<'a>(account: &'a Account, line: &'a Line) -> Option<&'a Line> {
-    let kind = BackKind::of_line(line).filter(|_| line.counts)?;
-    let is_typed = line.is_typed(account);
-    let returns = account
-        .book
-        .counted()
-        .filter(|other| line.is_dispute() && other.kind() == line.kind());
-    let twin = twins(account, kind, line.posting.amount?)
-        .chain(returns)
-        .filter(|twin| twin.is_typed(account) != is_typed)
-        // Each of two typed refunds may have its own news.
-        .min_by_key(|twin| account.question_about(twin.id()).is_some())?;
-    Some(if is_typed { line } else { twin })
-}
-
-/// Who has moved money back to the customer.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum BackKind {
-    /// The bank. The money is owed again.
-    Return,
-    /// The merchant.
-    Refund,
-}
-
-impl BackKind {
-    /// Returns the kind of such an entry for this payment.
-    pub fn of(self, payment: &Reference) -> EntryKind {
-        let payment = payment.clone();
-        match self {
-            Self::Return => EntryKind::Dispute { payment },
-            Self::Refund => EntryKind::Refund { payment },
-        }
-    }
-
-    /// Returns the kind of this entry, or None if it takes no money back.
-    pub(crate) fn of_line(line: &Line) -> Option<Self> {
-        match line.kind() {
-            EntryKind::Dispute { .. } => Some(Self::Return),
-            EntryKind::Refund { .. } => Some(Self::Refund),
-            EntryKind::Payment | EntryKind::Transfer | EntryKind::CreditNote => None,
-        }
-    }
-}
-
-/// Which way the money of a return or a refund has moved.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Direction {
-    /// To the customer.
-    Taken,
-    /// To the merchant again.
-    Reversed,
-}
-
 /// Asks about a return or a refund that counts, although its dates cannot tell whether it is
 /// reversed. An entry has one question at a time, so call this after another one has ended. The
 /// caller must be inside of `change_money`.
@@ -152,6 +116,37 @@ pub(crate) fn suspect_reversal(invoice: &mut InvoiceHandle, id: &Reference, reve
     let mut dates = dates_of_return(invoice, id);
     dates.reversed = Some(until_then.newer(dates.reversed));
     store_return_dates(invoice, dates);
+}
+
+/// Returns the entries of this kind and amount that count.
+pub(crate) fn twins(
+    account: &Account,
+    kind: BackKind,
+    amount: AmountMinor,
+) -> impl Iterator<Item = &Line> {
+    account.book.lines.iter().filter(move |line| {
+        line.counts && BackKind::of_line(line) == Some(kind) && line.posting.amount == Some(amount)
+    })
+}
+
+/// Returns the typed one of this entry and its twin, if the other is the provider's. A twin has the
+/// same amount, or is another return of the same payment.
+///
+/// For example, a clerk types a return of 30, and the provider reports it as 35. Without a
+/// question, a retry would charge both.
+fn typed_twin<'a>(account: &'a Account, line: &'a Line) -> Option<&'a Line> {
+    let kind = BackKind::of_line(line).filter(|_| line.counts)?;
+    let is_typed = line.is_typed(account);
+    let returns = account
+        .book
+        .counted()
+        .filter(|other| line.is_dispute() && other.kind() == line.kind());
+    let twin = twins(account, kind, line.posting.amount?)
+        .chain(returns)
+        .filter(|twin| twin.is_typed(account) != is_typed)
+        // Each of two typed refunds may have its own news.
+        .min_by_key(|twin| account.question_about(twin.id()).is_some())?;
+    Some(if is_typed { line } else { twin })
 }
 
 pub(crate) fn store_return_dates(invoice: &mut InvoiceHandle, dates: ReturnDates) {
@@ -216,6 +211,11 @@ pub(crate) fn dates_of_return(invoice: &Invoice, id: &Reference) -> ReturnDates 
         dates.reversed = Some(struck.newer(dates.reversed));
     }
     dates
+}
+
+/// Whether the entry has no date of its own.
+pub(crate) fn has_assumed_date(invoice: &Invoice, account: &Account, line: &Line) -> bool {
+    account.book.has_assumed_date(&invoice.journal(), line)
 }
 
 /// Returns the news that the ledger could not record, unless a person has checked it or the

@@ -28,80 +28,6 @@ use crate::ledger::attempt::{
 use crate::ledger::lease::end_lease_by_command;
 use crate::ledger::record::{Charge, Context, Invoice, InvoiceHandle, Phase};
 
-/// The amount of an entry that names none: the amount due, or else the gap.
-fn rest_of(account: &Account) -> u64 {
-    if account.balance.due > 0 {
-        account.balance.due
-    } else {
-        account.balance.gap
-    }
-}
-
-/// Whether a transfer of this amount pays all that is due on a row. It then has the result of
-/// one without an amount. A row without a total must show no sign of money, because its
-/// remainder may have that transfer subtracted already.
-fn is_rest_of_row(invoice: &Invoice, amount: Option<AmountMinor>) -> bool {
-    let account = invoice.account();
-    let is_unchanged = |row: &Row| row.open.is_none() && row.counted.is_empty();
-    (account.book.total.is_some() || account.row().is_some_and(is_unchanged))
-        && invoice.is_open()
-        && amount.map(AmountMinor::get) == Some(account.balance.due)
-}
-
-/// Returns the doubt about a new entry from outside, if a job or a file may have subtracted that
-/// entry from the debt already.
-pub(crate) fn doubt_after_lowering(
-    invoice: &Invoice,
-    account: &Account,
-    entry: &Posting,
-) -> Option<Doubt> {
-    let may_be_subtracted = is_lowered_by_job(invoice) || predates_open_amount(invoice, entry);
-    (may_be_subtracted && !account.is_given_up()).then_some(Doubt::MaybeSubtracted)
-}
-
-/// Returns what a new payment contradicts, if anything. `made_by`: the attempt that has made
-/// it, if the ledger expected it.
-fn doubt_about(
-    invoice: &Invoice,
-    account: &Account,
-    payment: &Posting,
-    keyed: Option<ReportedAttempt>,
-    made_by: Option<AttemptNumber>,
-) -> Option<Doubt> {
-    let Some(submission) = &invoice.submission else {
-        return (!invoice.awaits_debt() || account.is_given_up()).then_some(Doubt::NotSubmitted);
-    };
-    let as_outcome = keyed.is_some_and(|keyed| keyed.as_outcome);
-    let is_outcome = as_outcome || (made_by.is_some() && is_held_by(invoice, keyed));
-    let by_object = invoice
-        .newest_begun_attempt()
-        .filter(|_| invoice.is_object(&payment.id))
-        .map(|attempt| attempt.number);
-    let attempt = made_by.or(by_object).or(keyed.map(|keyed| keyed.number));
-    let asked = attempt.and_then(|number| invoice.attempt(number)?.extension.amount);
-    let is_as_asked = payment.amount == Some(asked.unwrap_or(submission.amount));
-    let has_currency = payment
-        .currency
-        .is_none_or(|paid| paid == submission.currency);
-    let awaits_operator =
-        matches!(invoice.phase, Phase::Review(_)) && invoice.unresolved_attempt().is_none();
-    let is_expected = made_by.is_some() || awaits_operator || invoice.is_object(&payment.id);
-    let is_unasked =
-        as_outcome && !is_expected && invoice.charges.is_empty() && !account.is_given_up();
-    let has_second_id = keyed.is_some_and(|keyed| has_own_payment(invoice, keyed.number));
-    if !has_currency || (is_outcome && !is_as_asked) {
-        Some(Doubt::OtherSum)
-    } else if is_unasked || has_second_id {
-        Some(Doubt::AttemptNotOpen)
-    } else if !payment.own {
-        doubt_after_lowering(invoice, account, payment)
-    } else if !is_as_asked {
-        Some(Doubt::UnexplainedAmount)
-    } else {
-        (!is_expected && !as_outcome).then_some(Doubt::Unexpected)
-    }
-}
-
 /// Records an entry. Only a payment may name an unknown id.
 pub(crate) fn record_entry(
     cx: &mut Context,
@@ -129,6 +55,37 @@ pub(super) fn record_kind(
             record_return(cx, invoice, record, false)
         }
     }
+}
+
+/// Refuses a wrong key, and a test payment on a live ledger.
+pub(crate) fn check_entry(
+    cx: &Context,
+    known: Option<&Invoice>,
+    record: &RecordEntry,
+) -> Result<(), Rejection> {
+    let id = &record.invoice;
+    let is_payment = record.kind == EntryKind::Payment;
+    match &record.key {
+        Some(_) if !is_payment => {
+            return Err(invalid("idempotency_key", "empty, except for a payment"));
+        }
+        Some(key) => check_key(cx, id, key)?,
+        None => {}
+    }
+    if record.test && is_payment && cx.extension.live.is_some() {
+        // A rehearsal on a copy of this ledger has the same keys.
+        let attempt = record
+            .key
+            .as_ref()
+            .and_then(|key| known?.attempt(key.number));
+        if attempt
+            .and_then(|attempt| attempt.terms.as_ref())
+            .is_none_or(|terms| terms.live)
+        {
+            return Err(invalid("test", "false: this ledger charges real money"));
+        }
+    }
+    Ok(())
 }
 
 fn record_payment(
@@ -362,45 +319,68 @@ fn repeat_money_in(
     invoice.status_reply()
 }
 
-/// Checks a transfer or credit note. Returns true if it is a repeat, also of an amount that was
-/// corrected since. Refuses the id of another entry, and of one that was struck or undone.
-fn is_typed_again(
+/// Returns what a new payment contradicts, if anything. `made_by`: the attempt that has made
+/// it, if the ledger expected it.
+fn doubt_about(
     invoice: &Invoice,
     account: &Account,
-    record: &RecordEntry,
-) -> Result<bool, Rejection> {
-    let currency = invoice.currency();
-    match currency {
-        None if !invoice.awaits_debt() => {
-            let invoice = invoice.id.clone();
-            return Err(Rejection::NotSubmitted { invoice });
-        }
-        Some(currency) if record.currency.is_some_and(|named| named != currency) => {
-            let bound = format!("{currency}, that of the invoice");
-            return Err(invalid("currency", bound));
-        }
-        Some(_) | None => {}
-    }
-    if account.book.is_void(&record.id) || invoice.struck(&record.id) {
-        return Err(invalid("entry_id", "new: an entry with this id was struck"));
-    }
-    let Some(known) = account.book.line(&record.id) else {
-        return check_room(invoice).map(|()| false);
+    payment: &Posting,
+    keyed: Option<ReportedAttempt>,
+    made_by: Option<AttemptNumber>,
+) -> Option<Doubt> {
+    let Some(submission) = &invoice.submission else {
+        return (!invoice.awaits_debt() || account.is_given_up()).then_some(Doubt::NotSubmitted);
     };
-    let is_same_kind =
-        *known.kind() == record.kind || (known.kind().is_money_in() && record.kind.is_money_in());
-    let is_same_amount = match record.amount {
-        Some(amount) => amount.get() == known.amount || had_amount(invoice, &record.id, amount),
-        None => account.balance.due == 0,
-    };
-    if is_same_kind && is_same_amount {
-        return Ok(true);
+    let as_outcome = keyed.is_some_and(|keyed| keyed.as_outcome);
+    let is_outcome = as_outcome || (made_by.is_some() && is_held_by(invoice, keyed));
+    let by_object = invoice
+        .newest_begun_attempt()
+        .filter(|_| invoice.is_object(&payment.id))
+        .map(|attempt| attempt.number);
+    let attempt = made_by.or(by_object).or(keyed.map(|keyed| keyed.number));
+    let asked = attempt.and_then(|number| invoice.attempt(number)?.extension.amount);
+    let is_as_asked = payment.amount == Some(asked.unwrap_or(submission.amount));
+    let has_currency = payment
+        .currency
+        .is_none_or(|paid| paid == submission.currency);
+    let awaits_operator =
+        matches!(invoice.phase, Phase::Review(_)) && invoice.unresolved_attempt().is_none();
+    let is_expected = made_by.is_some() || awaits_operator || invoice.is_object(&payment.id);
+    let is_unasked =
+        as_outcome && !is_expected && invoice.charges.is_empty() && !account.is_given_up();
+    let has_second_id = keyed.is_some_and(|keyed| has_own_payment(invoice, keyed.number));
+    if !has_currency || (is_outcome && !is_as_asked) {
+        Some(Doubt::OtherSum)
+    } else if is_unasked || has_second_id {
+        Some(Doubt::AttemptNotOpen)
+    } else if !payment.own {
+        doubt_after_lowering(invoice, account, payment)
+    } else if !is_as_asked {
+        Some(Doubt::UnexplainedAmount)
+    } else {
+        (!is_expected && !as_outcome).then_some(Doubt::Unexpected)
     }
-    let amount = currency.map_or(known.amount.to_string(), |currency| {
-        Money::new(known.amount, currency).to_string()
-    });
-    let bound = format!("new: it names a {} of {amount}", known.kind().word());
-    Err(invalid("entry_id", bound))
+}
+
+/// Returns the doubt about a new entry from outside, if a job or a file may have subtracted that
+/// entry from the debt already.
+pub(crate) fn doubt_after_lowering(
+    invoice: &Invoice,
+    account: &Account,
+    entry: &Posting,
+) -> Option<Doubt> {
+    let may_be_subtracted = is_lowered_by_job(invoice) || predates_open_amount(invoice, entry);
+    (may_be_subtracted && !account.is_given_up()).then_some(Doubt::MaybeSubtracted)
+}
+
+/// Whether a job's lower amount is the newest version of the debt. That amount may be only the
+/// rest after a deposit or a credit note that the ledger does not know yet.
+///
+/// For example, a job lowers 80 to 50, and a transfer of 30 is recorded later. Only the owner
+/// knows whether the customer owes 80 or 50 in all.
+fn is_lowered_by_job(invoice: &Invoice) -> bool {
+    let is_corrected = |stated: Stated| stated.owner == Owner::Api && stated.revision > 1;
+    invoice.extension.stated_by_request.is_some() && invoice.stated().is_some_and(is_corrected)
 }
 
 /// Records that the customer has paid the rest in another way. The payment is a transfer, and
@@ -467,6 +447,26 @@ fn record_transfer(
         transfer.pays_rest = true;
     }
     record_money_in(cx, invoice, transfer, None)
+}
+
+/// The amount of an entry that names none: the amount due, or else the gap.
+fn rest_of(account: &Account) -> u64 {
+    if account.balance.due > 0 {
+        account.balance.due
+    } else {
+        account.balance.gap
+    }
+}
+
+/// Whether a transfer of this amount pays all that is due on a row. It then has the result of
+/// one without an amount. A row without a total must show no sign of money, because its
+/// remainder may have that transfer subtracted already.
+fn is_rest_of_row(invoice: &Invoice, amount: Option<AmountMinor>) -> bool {
+    let account = invoice.account();
+    let is_unchanged = |row: &Row| row.open.is_none() && row.counted.is_empty();
+    (account.book.total.is_some() || account.row().is_some_and(is_unchanged))
+        && invoice.is_open()
+        && amount.map(AmountMinor::get) == Some(account.balance.due)
 }
 
 /// A credit note is at most the amount due. If the request says that it is meant, it may also
@@ -537,6 +537,47 @@ pub(super) fn check_credit(
     Ok(())
 }
 
+/// Checks a transfer or credit note. Returns true if it is a repeat, also of an amount that was
+/// corrected since. Refuses the id of another entry, and of one that was struck or undone.
+fn is_typed_again(
+    invoice: &Invoice,
+    account: &Account,
+    record: &RecordEntry,
+) -> Result<bool, Rejection> {
+    let currency = invoice.currency();
+    match currency {
+        None if !invoice.awaits_debt() => {
+            let invoice = invoice.id.clone();
+            return Err(Rejection::NotSubmitted { invoice });
+        }
+        Some(currency) if record.currency.is_some_and(|named| named != currency) => {
+            let bound = format!("{currency}, that of the invoice");
+            return Err(invalid("currency", bound));
+        }
+        Some(_) | None => {}
+    }
+    if account.book.is_void(&record.id) || invoice.struck(&record.id) {
+        return Err(invalid("entry_id", "new: an entry with this id was struck"));
+    }
+    let Some(known) = account.book.line(&record.id) else {
+        return check_room(invoice).map(|()| false);
+    };
+    let is_same_kind =
+        *known.kind() == record.kind || (known.kind().is_money_in() && record.kind.is_money_in());
+    let is_same_amount = match record.amount {
+        Some(amount) => amount.get() == known.amount || had_amount(invoice, &record.id, amount),
+        None => account.balance.due == 0,
+    };
+    if is_same_kind && is_same_amount {
+        return Ok(true);
+    }
+    let amount = currency.map_or(known.amount.to_string(), |currency| {
+        Money::new(known.amount, currency).to_string()
+    });
+    let bound = format!("new: it names a {} of {amount}", known.kind().word());
+    Err(invalid("entry_id", bound))
+}
+
 /// Whether the entry has had this amount at any time.
 fn had_amount(invoice: &Invoice, id: &Reference, wanted: AmountMinor) -> bool {
     invoice.journal().iter().any(|fact| match &fact.kind {
@@ -544,45 +585,4 @@ fn had_amount(invoice: &Invoice, id: &Reference, wanted: AmountMinor) -> bool {
         FactKind::Corrected { entry, amount, .. } => entry == id && *amount == wanted,
         _ => false,
     })
-}
-
-/// Refuses a wrong key, and a test payment on a live ledger.
-pub(crate) fn check_entry(
-    cx: &Context,
-    known: Option<&Invoice>,
-    record: &RecordEntry,
-) -> Result<(), Rejection> {
-    let id = &record.invoice;
-    let is_payment = record.kind == EntryKind::Payment;
-    match &record.key {
-        Some(_) if !is_payment => {
-            return Err(invalid("idempotency_key", "empty, except for a payment"));
-        }
-        Some(key) => check_key(cx, id, key)?,
-        None => {}
-    }
-    if record.test && is_payment && cx.extension.live.is_some() {
-        // A rehearsal on a copy of this ledger has the same keys.
-        let attempt = record
-            .key
-            .as_ref()
-            .and_then(|key| known?.attempt(key.number));
-        if attempt
-            .and_then(|attempt| attempt.terms.as_ref())
-            .is_none_or(|terms| terms.live)
-        {
-            return Err(invalid("test", "false: this ledger charges real money"));
-        }
-    }
-    Ok(())
-}
-
-/// Whether a job's lower amount is the newest version of the debt. That amount may be only the
-/// rest after a deposit or a credit note that the ledger does not know yet.
-///
-/// For example, a job lowers 80 to 50, and a transfer of 30 is recorded later. Only the owner
-/// knows whether the customer owes 80 or 50 in all.
-fn is_lowered_by_job(invoice: &Invoice) -> bool {
-    let is_corrected = |stated: Stated| stated.owner == Owner::Api && stated.revision > 1;
-    invoice.extension.stated_by_request.is_some() && invoice.stated().is_some_and(is_corrected)
 }

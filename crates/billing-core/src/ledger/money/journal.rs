@@ -1,4 +1,5 @@
-//! Appends facts to an invoice's journal, and keeps the record's copies of it. Sets no status.
+//! Appends facts to an invoice's journal, keeps the record's copies of it, and audits its entries
+//! and alarms. Sets no status.
 
 use std::sync::Arc;
 
@@ -16,45 +17,50 @@ use super::older::{drop_older_fields, may_have_failed};
 use crate::ledger::attempt::{return_to_own_attempt, strike_charge};
 use crate::ledger::record::{Charge, Context, Invoice, InvoiceHandle, Phase};
 
-/// A void entry makes room for a new one, until the journal is full.
-pub(crate) fn check_entry_limit(invoice: &Invoice, account: &Account) -> Result<(), Rejection> {
-    let lines = &account.book.lines;
-    let standing = lines.iter().filter(|line| line.void.is_none()).count();
-    Bound::ChargesPerInvoice.check(standing + account.book.open_disputes.len(), ENTRIES_MAX)?;
-    Bound::ChargesPerInvoice.check(invoice.journal().len(), FACTS_MAX)
+/// Appends a fact that the sender of the current command has told. Unless the fact can change
+/// no sum, the caller must be inside of `change_money`.
+pub(crate) fn append_fact(cx: &Context, invoice: &mut InvoiceHandle, kind: FactKind) {
+    append_from(cx, cx.origin, invoice, kind);
 }
 
-/// Builds the entry of a command. Without a date, the money has moved now.
-pub(crate) fn posting_of(cx: &Context, record: &RecordEntry) -> Posting {
-    Posting {
-        id: record.id.clone(),
-        kind: record.kind.clone(),
-        amount: record.amount,
-        currency: record.currency,
-        date: Some(EntryDate {
-            at: record.at.or(cx.act.at).unwrap_or(cx.wall_earliest()),
-            day: cx.act.day,
-        }),
-        test: record.test,
-        own: false,
-        pays_rest: false,
-        number: None,
-        share_of: None,
+/// Like [`append_fact`], for a fact that the ledger has concluded itself.
+pub(crate) fn append_by_ledger(cx: &Context, invoice: &mut InvoiceHandle, kind: FactKind) {
+    append_from(cx, Origin::Ledger, invoice, kind);
+}
+
+/// Like [`append_fact`], with another origin.
+pub(crate) fn append_from(
+    cx: &Context,
+    origin: Origin,
+    invoice: &mut InvoiceHandle,
+    kind: FactKind,
+) {
+    let fact = Fact {
+        origin,
+        ..new_fact(cx, invoice, kind)
+    };
+    if is_correction(&fact) {
+        note_correction(cx, invoice);
+    }
+    let invoice = invoice.change();
+    invoice.account_cache.clear();
+    let journal = open_journal(invoice);
+    journal.reserve_exact(1);
+    journal.push(fact);
+}
+
+/// Builds a fact that the sender of the current command has told.
+pub(crate) fn new_fact(cx: &Context, invoice: &Invoice, kind: FactKind) -> Fact {
+    Fact {
+        kind,
+        origin: cx.origin,
+        recorded_at: Some(cx.wall_earliest()),
+        status: invoice.status(),
     }
 }
 
-pub(crate) fn audit_entry(cx: &mut Context, invoice: &Invoice, entry: &Posting) {
-    let what = AuditEvent::EntryRecorded {
-        id: entry.id.clone(),
-        kind: entry.kind.clone(),
-        amount: entry.amount.map_or(0, AmountMinor::get),
-        currency: entry.currency.or(invoice.currency()),
-    };
-    cx.audit_invoice(&invoice.id, what);
-}
-
-/// Returns the stored journal. The first call stores what follows from the record's fields, so a rule
-/// must make it before it changes the debt, a payment, the phase or an attempt.
+/// Returns the stored journal. The first call stores what follows from the record's fields, so a
+/// rule must make it before it changes the debt, a payment, the phase or an attempt.
 pub(crate) fn open_journal(invoice: &mut Invoice) -> &mut Vec<Fact> {
     if !invoice.has_journal() {
         let journal = invoice.journal().into_owned();
@@ -76,18 +82,26 @@ pub(crate) fn open_journal(invoice: &mut Invoice) -> &mut Vec<Fact> {
     invoice.extension.journal.get_or_insert_default()
 }
 
-/// Refuses an operator's fact, or the closing of a row, if the journal is nearly full. The last
-/// places are for money that the provider reports.
-pub(crate) fn check_room(invoice: &Invoice) -> Result<(), Rejection> {
-    check_facts(invoice, FACTS_MAX - FACTS_RESERVED)
-}
-
-pub(crate) fn check_facts(invoice: &Invoice, max: usize) -> Result<(), Rejection> {
-    if invoice.journal().len() >= max {
-        let bound = format!("that of an invoice whose money has changed fewer than {max} times");
-        return Err(invalid("invoice_id", bound));
+/// Updates the record's copies of its journal, and audits each payment that no longer counts.
+/// Returns the account.
+pub(super) fn follow_journal(cx: &mut Context, invoice: &mut InvoiceHandle) -> Arc<Account> {
+    let account = invoice.account();
+    let evidence = cx.evidence.take().unwrap_or_else(|| {
+        Evidence::new("it no longer counts on the invoice of its payment").expect("a short text")
+    });
+    for gone in update_copies(invoice.change(), &account, &evidence) {
+        let what = AuditEvent::PaymentStruck {
+            reference: gone.reference,
+            evidence: evidence.clone(),
+        };
+        cx.append_audit(
+            what,
+            Some(&invoice.id),
+            FencingToken::NONE,
+            Some(gone.number),
+        );
     }
-    Ok(())
+    account
 }
 
 /// Brings the fields that older rules and clients read in line with the journal: the row, the
@@ -168,68 +182,55 @@ fn struck_ids(account: &Account) -> Vec<Reference> {
         .collect()
 }
 
-/// Builds a fact that the sender of the current command has told.
-pub(crate) fn new_fact(cx: &Context, invoice: &Invoice, kind: FactKind) -> Fact {
-    Fact {
-        kind,
-        origin: cx.origin,
-        recorded_at: Some(cx.wall_earliest()),
-        status: invoice.status(),
+/// Refuses an operator's fact, or the closing of a row, if the journal is nearly full. The last
+/// places are for money that the provider reports.
+pub(crate) fn check_room(invoice: &Invoice) -> Result<(), Rejection> {
+    check_facts(invoice, FACTS_MAX - FACTS_RESERVED)
+}
+
+pub(crate) fn check_facts(invoice: &Invoice, max: usize) -> Result<(), Rejection> {
+    if invoice.journal().len() >= max {
+        let bound = format!("that of an invoice whose money has changed fewer than {max} times");
+        return Err(invalid("invoice_id", bound));
+    }
+    Ok(())
+}
+
+/// A void entry makes room for a new one, until the journal is full.
+pub(crate) fn check_entry_limit(invoice: &Invoice, account: &Account) -> Result<(), Rejection> {
+    let lines = &account.book.lines;
+    let standing = lines.iter().filter(|line| line.void.is_none()).count();
+    Bound::ChargesPerInvoice.check(standing + account.book.open_disputes.len(), ENTRIES_MAX)?;
+    Bound::ChargesPerInvoice.check(invoice.journal().len(), FACTS_MAX)
+}
+
+/// Builds the entry of a command. Without a date, the money has moved now.
+pub(crate) fn posting_of(cx: &Context, record: &RecordEntry) -> Posting {
+    Posting {
+        id: record.id.clone(),
+        kind: record.kind.clone(),
+        amount: record.amount,
+        currency: record.currency,
+        date: Some(EntryDate {
+            at: record.at.or(cx.act.at).unwrap_or(cx.wall_earliest()),
+            day: cx.act.day,
+        }),
+        test: record.test,
+        own: false,
+        pays_rest: false,
+        number: None,
+        share_of: None,
     }
 }
 
-/// Appends a fact that the sender of the current command has told. Unless the fact can change
-/// no sum, the caller must be inside of [`change_money`].
-pub(crate) fn append_fact(cx: &Context, invoice: &mut InvoiceHandle, kind: FactKind) {
-    append_from(cx, cx.origin, invoice, kind);
-}
-
-/// Like [`append_fact`], for a fact that the ledger has concluded itself.
-pub(crate) fn append_by_ledger(cx: &Context, invoice: &mut InvoiceHandle, kind: FactKind) {
-    append_from(cx, Origin::Ledger, invoice, kind);
-}
-
-/// Like [`append_fact`], with another origin.
-pub(crate) fn append_from(
-    cx: &Context,
-    origin: Origin,
-    invoice: &mut InvoiceHandle,
-    kind: FactKind,
-) {
-    let fact = Fact {
-        origin,
-        ..new_fact(cx, invoice, kind)
+pub(crate) fn audit_entry(cx: &mut Context, invoice: &Invoice, entry: &Posting) {
+    let what = AuditEvent::EntryRecorded {
+        id: entry.id.clone(),
+        kind: entry.kind.clone(),
+        amount: entry.amount.map_or(0, AmountMinor::get),
+        currency: entry.currency.or(invoice.currency()),
     };
-    if is_correction(&fact) {
-        note_correction(cx, invoice);
-    }
-    let invoice = invoice.change();
-    invoice.account_cache.clear();
-    let journal = open_journal(invoice);
-    journal.reserve_exact(1);
-    journal.push(fact);
-}
-
-/// Updates the record's copies of its journal, and audits each payment that no longer counts.
-/// Returns the account.
-pub(super) fn follow_journal(cx: &mut Context, invoice: &mut InvoiceHandle) -> Arc<Account> {
-    let account = invoice.account();
-    let evidence = cx.evidence.take().unwrap_or_else(|| {
-        Evidence::new("it no longer counts on the invoice of its payment").expect("a short text")
-    });
-    for gone in update_copies(invoice.change(), &account, &evidence) {
-        let what = AuditEvent::PaymentStruck {
-            reference: gone.reference,
-            evidence: evidence.clone(),
-        };
-        cx.append_audit(
-            what,
-            Some(&invoice.id),
-            FencingToken::NONE,
-            Some(gone.number),
-        );
-    }
-    account
+    cx.audit_invoice(&invoice.id, what);
 }
 
 pub(crate) fn raise_alarm(

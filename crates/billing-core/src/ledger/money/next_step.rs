@@ -1,5 +1,5 @@
-//! Says what a person must do next about an account. A refund comes last, because each open question
-//! can change its sum. Changes nothing.
+//! Says what a person must do next about an account. A refund comes last, because each open
+//! question can change its sum. Changes nothing.
 
 use std::cmp::Reverse;
 

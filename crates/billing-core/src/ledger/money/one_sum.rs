@@ -1,4 +1,5 @@
-//! Marks the journal of an own invoice, from where on it has one sum. See docs/internals/own-sum.md.
+//! Marks the journal of an own invoice, from where on it has one sum. See
+//! docs/internals/own-sum.md.
 
 use billing_account::{Account, Question};
 use billing_types::{EntryKind, Fact, FactKind, Origin};
@@ -39,8 +40,8 @@ pub(super) fn adopt_one_sum(cx: &mut Context, invoice: &mut InvoiceHandle) {
     }
 }
 
-/// Records what a cancellation or an accepted sum from before the one sum has given up. An application
-/// may cancel its invoice before the first Begin, or take one over from an operator.
+/// Records what a cancellation or an accepted sum from before the one sum has given up. An
+/// application may cancel its invoice before the first Begin, or take one over from an operator.
 fn waive_earlier_decision(cx: &mut Context, invoice: &mut InvoiceHandle, old: &Account) {
     // A cancellation gave up any later total.
     if old.book.cancellation.is_some() && invoice.next_debt().is_some() {

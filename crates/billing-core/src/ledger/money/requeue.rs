@@ -97,6 +97,71 @@ pub(crate) fn requeue_invoice(
     invoice.status_reply()
 }
 
+/// Ends the wait before the invoice's next attempt, unless the invoice is leased. Requeues a
+/// FAILED invoice, unless `only_waiting` is set. Refuses a PAID, CANCELLED or REVIEW invoice,
+/// and one with a pending own payment.
+///
+/// The wait for the provider or for a customer attempt ends too, but `only_waiting` leaves a
+/// customer attempt alone. The invoice goes to REVIEW if only an operator can then resolve its
+/// attempt.
+pub(crate) fn retry_invoice(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    retry: &RetryInvoice,
+) -> Result<Reply, Rejection> {
+    let id = &retry.invoice;
+    let now = cx.scalars.now;
+    if !retry.only_waiting {
+        invoice.check_nothing_pending()?;
+    }
+    match invoice.phase {
+        Phase::Ready => {}
+        Phase::Failed if retry.only_waiting => return invoice.status_reply(),
+        Phase::Failed => {
+            return requeue_invoice(
+                cx,
+                invoice,
+                &RequeueInvoice {
+                    invoice: id.clone(),
+                    reason: retry.reason.clone(),
+                },
+            );
+        }
+        Phase::Paid | Phase::Review(_) | Phase::Cancelled => {
+            check_not_charged(invoice)?;
+            return Err(invoice.wrong_status("PENDING, IN_DOUBT, WAITING or FAILED"));
+        }
+    }
+    if invoice.has_customer_attempt() && retry.only_waiting {
+        return invoice.status_reply(); // A new payer must not end the customer's payment.
+    }
+    if invoice.extension.before_customer.is_some() {
+        // The retry follows once a worker has cancelled the customer's payment.
+        invoice.change().extension.before_customer = Some(BeforeCustomer {
+            was_failed: false,
+            next_try: now,
+        });
+    }
+    // Only an operator ends the hour after an undo.
+    let ends_grace = !retry.only_waiting && invoice.extension.grace_until > Some(now);
+    if ends_grace {
+        invoice.change().extension.grace_until = None;
+    }
+    let waits = invoice.next_try > now || invoice.waiting_until.is_some() || ends_grace;
+    if waits && !invoice.is_leased() {
+        let changed = invoice.change();
+        changed.next_try = now;
+        changed.waiting_until = None;
+        changed.end_hold();
+        let what = AuditEvent::RetriedNow {
+            reason: retry.reason.clone(),
+        };
+        cx.audit_invoice(id, what);
+        review_if_unanswered(cx, invoice);
+    }
+    invoice.status_reply()
+}
+
 fn check_requeue(
     invoice: &Invoice,
     is_about_disputes: bool,
@@ -169,69 +234,4 @@ fn rise_for_requeue(invoice: &Invoice, account: &Account) -> Option<Box<Rise>> {
         && !invoice.has_closed_row()
         && account.stop_reason().is_none();
     invoice.extension.rise.clone().filter(|_| is_seen)
-}
-
-/// Ends the wait before the invoice's next attempt, unless the invoice is leased. Requeues a
-/// FAILED invoice, unless `only_waiting` is set. Refuses a PAID, CANCELLED or REVIEW invoice,
-/// and one with a pending own payment.
-///
-/// The wait for the provider or for a customer attempt ends too, but `only_waiting` leaves a
-/// customer attempt alone. The invoice goes to REVIEW if only an operator can then resolve its
-/// attempt.
-pub(crate) fn retry_invoice(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    retry: &RetryInvoice,
-) -> Result<Reply, Rejection> {
-    let id = &retry.invoice;
-    let now = cx.scalars.now;
-    if !retry.only_waiting {
-        invoice.check_nothing_pending()?;
-    }
-    match invoice.phase {
-        Phase::Ready => {}
-        Phase::Failed if retry.only_waiting => return invoice.status_reply(),
-        Phase::Failed => {
-            return requeue_invoice(
-                cx,
-                invoice,
-                &RequeueInvoice {
-                    invoice: id.clone(),
-                    reason: retry.reason.clone(),
-                },
-            );
-        }
-        Phase::Paid | Phase::Review(_) | Phase::Cancelled => {
-            check_not_charged(invoice)?;
-            return Err(invoice.wrong_status("PENDING, IN_DOUBT, WAITING or FAILED"));
-        }
-    }
-    if invoice.has_customer_attempt() && retry.only_waiting {
-        return invoice.status_reply(); // A new payer must not end the customer's payment.
-    }
-    if invoice.extension.before_customer.is_some() {
-        // The retry follows once a worker has cancelled the customer's payment.
-        invoice.change().extension.before_customer = Some(BeforeCustomer {
-            was_failed: false,
-            next_try: now,
-        });
-    }
-    // Only an operator ends the hour after an undo.
-    let ends_grace = !retry.only_waiting && invoice.extension.grace_until > Some(now);
-    if ends_grace {
-        invoice.change().extension.grace_until = None;
-    }
-    let waits = invoice.next_try > now || invoice.waiting_until.is_some() || ends_grace;
-    if waits && !invoice.is_leased() {
-        let changed = invoice.change();
-        changed.next_try = now;
-        changed.waiting_until = None;
-        changed.end_hold();
-        let what = AuditEvent::RetriedNow {
-            reason: retry.reason.clone(),
-        };
-        cx.audit_invoice(id, what);
-        review_if_unanswered(cx, invoice);
-    }
-    invoice.status_reply()
 }

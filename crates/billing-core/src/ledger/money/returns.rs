@@ -1,4 +1,4 @@
-//! Records the money that goes back from a payment, and what reverses that. Each is a fact in the journal.
+//! Records the money that goes back from a payment, and what reverses that, as facts.
 
 use billing_account::{Account, Line};
 use billing_types::{

@@ -52,7 +52,7 @@ pub(super) fn id_of_own_payment(
 }
 
 /// Returns the entry with the ids under which the ledger has its payment. A payment that was
-/// first reported without an id stays under the derived one, and people use the provider's.
+/// first reported without an id stays under the derived one, and operators use the provider's.
 pub(super) fn with_recorded_ids<'a>(
     invoice: &Invoice,
     record: &'a RecordEntry,

@@ -29,33 +29,19 @@ pub(crate) enum MoneyChangeCause {
     /// An undo or a correction. The invoice goes on as it would have without the mistake, after an
     /// hour in which the operator can finish.
     Correction,
-    /// A row has given its total. After a question, or once a void row is back, the invoice goes on as
-    /// before.
+    /// A row has given its total. After a question, or once a void row is back, the invoice goes on
+    /// as before.
     RowRead,
     Other,
 }
 
-/// Whether it is FAILED because of a loss, and not because of its schedule.
-pub(super) fn is_stopped_by_loss(invoice: &Invoice) -> bool {
-    invoice.phase == Phase::Failed && invoice.account().is_stopped_by_loss
-}
-
-/// Whether it was FAILED when its row was closed, and no operator has requeued it since.
-fn had_failed(invoice: &Invoice) -> bool {
-    let closing = invoice.extension.row.as_ref().and_then(|row| row.closing);
-    closing.is_some_and(|closing| closing.had_failed)
-}
-
-/// Whether workers must wait for an operator: the invoice has failed, was charged, or has lost
-/// money.
-pub(super) fn needs_operator(invoice: &Invoice, account: &Account) -> bool {
-    is_declined_for_good(invoice) || had_failed(invoice) || was_charged_or_lost(account)
-}
-
-/// Whether the invoice has had a loss, or a payment of ours, which was for all that was due. After
-/// either, only an operator starts another charge.
-fn was_charged_or_lost(account: &Account) -> bool {
-    account.has_lost_money() || account.book.lines.iter().any(|line| line.posting.own)
+/// Sets the status of an invoice with a balance, after its attempt has ended.
+pub(crate) fn decide_by_balance(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    if invoice.has_journal() {
+        decide_status(cx, invoice, &invoice.account(), MoneyChangeCause::Other);
+    } else {
+        decide_by_balance_v4(cx, invoice, MoneyChangeCauseV4::Other);
+    }
 }
 
 /// Sets the status that the account asks for. An unresolved attempt may still charge, so the
@@ -178,31 +164,6 @@ fn move_to(cx: &mut Context, invoice: &mut InvoiceHandle, phase: Phase, what: Au
     }
 }
 
-/// Remembers how an open invoice is being collected, before money or a cancellation closes it.
-/// Stores nothing if workers could simply charge it.
-pub(super) fn suspend_schedule(cx: &Context, invoice: &mut InvoiceHandle) {
-    // The schedule from before a loss or a look-up is stored already.
-    if !invoice.is_open() || is_stopped_by_loss(invoice) || is_suspended_for_look_up(invoice) {
-        return;
-    }
-    let before_customer = invoice.extension.before_customer;
-    let order = invoice.extension.order.as_deref();
-    let schedule = SuspendedSchedule {
-        was_failed: invoice.has_failed() || is_declined_for_good(invoice),
-        next_try: before_customer.map_or(invoice.next_try, |before| before.next_try),
-        reason: invoice
-            .notes
-            .as_ref()
-            .and_then(|notes| notes.reason.clone()),
-        declines: order
-            .map(|order| order.declines.clone())
-            .unwrap_or_default(),
-    };
-    let is_needed =
-        schedule.was_failed || schedule.next_try > cx.scalars.now || !schedule.declines.is_empty();
-    invoice.change().extension.suspended = is_needed.then(|| Box::new(schedule));
-}
-
 fn review_money(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
@@ -246,14 +207,29 @@ fn review_money(
     }
 }
 
-/// Whether the review is only about the payments of other customers or other invoices. No charge
-/// of this invoice is then unexpected.
-fn asks_only_about_others(invoice: &Invoice) -> bool {
-    let account = invoice.account();
-    let awaits_share = invoice
-        .share_question()
-        .is_some_and(|(holder, _)| *holder != invoice.id);
-    account.questions_only_payers() || (awaits_share && account.review_reason().is_none())
+/// Remembers how an open invoice is being collected, before money or a cancellation closes it.
+/// Stores nothing if workers could simply charge it.
+pub(super) fn suspend_schedule(cx: &Context, invoice: &mut InvoiceHandle) {
+    // The schedule from before a loss or a look-up is stored already.
+    if !invoice.is_open() || is_stopped_by_loss(invoice) || is_suspended_for_look_up(invoice) {
+        return;
+    }
+    let before_customer = invoice.extension.before_customer;
+    let order = invoice.extension.order.as_deref();
+    let schedule = SuspendedSchedule {
+        was_failed: invoice.has_failed() || is_declined_for_good(invoice),
+        next_try: before_customer.map_or(invoice.next_try, |before| before.next_try),
+        reason: invoice
+            .notes
+            .as_ref()
+            .and_then(|notes| notes.reason.clone()),
+        declines: order
+            .map(|order| order.declines.clone())
+            .unwrap_or_default(),
+    };
+    let is_needed =
+        schedule.was_failed || schedule.next_try > cx.scalars.now || !schedule.declines.is_empty();
+    invoice.change().extension.suspended = is_needed.then(|| Box::new(schedule));
 }
 
 /// Returns to the schedule from before the invoice was closed. Returns whether workers go on:
@@ -277,34 +253,6 @@ fn resume_schedule(invoice: &mut Invoice) -> bool {
         order.stage = OrderStage::Answered;
     }
     !has_failed && !order.caller_retries
-}
-
-/// Whether more has come than the whole debt, or a second payment before the debt is stated. Money
-/// for a cancelled invoice counts only if billingd has taken it.
-fn has_money_in_excess(invoice: &Invoice) -> bool {
-    if invoice.submission.is_none() {
-        return invoice.charges.len() > 1;
-    }
-    let account = invoice.account();
-    let is_ours = account
-        .received()
-        .last()
-        .is_some_and(|line| line.posting.own);
-    account.sums.excess() > 0 && (is_ours || !account.fits_cancelled_debt())
-}
-
-/// Sets the status of an invoice with a balance, after its attempt has ended.
-pub(crate) fn decide_by_balance(cx: &mut Context, invoice: &mut InvoiceHandle) {
-    if invoice.has_journal() {
-        decide_status(cx, invoice, &invoice.account(), MoneyChangeCause::Other);
-    } else {
-        decide_by_balance_v4(cx, invoice, MoneyChangeCauseV4::Other);
-    }
-}
-
-/// Whether only the question about a lost change keeps the invoice in REVIEW.
-pub(super) fn is_in_review_for_lost_change(invoice: &Invoice) -> bool {
-    invoice.phase == Phase::Review(ReviewReason::LostChange)
 }
 
 /// Why an operator must decide about the money of this invoice. None: no need.
@@ -331,4 +279,56 @@ pub(crate) fn needs_review(invoice: &Invoice) -> bool {
     } else {
         review_reason(invoice, &invoice.account()).is_some()
     }
+}
+
+/// Whether only the question about a lost change keeps the invoice in REVIEW.
+pub(super) fn is_in_review_for_lost_change(invoice: &Invoice) -> bool {
+    invoice.phase == Phase::Review(ReviewReason::LostChange)
+}
+
+/// Whether the review is only about the payments of other customers or other invoices. No charge
+/// of this invoice is then unexpected.
+fn asks_only_about_others(invoice: &Invoice) -> bool {
+    let account = invoice.account();
+    let awaits_share = invoice
+        .share_question()
+        .is_some_and(|(holder, _)| *holder != invoice.id);
+    account.questions_only_payers() || (awaits_share && account.review_reason().is_none())
+}
+
+/// Whether more has come than the whole debt, or a second payment before the debt is stated. Money
+/// for a cancelled invoice counts only if billingd has taken it.
+fn has_money_in_excess(invoice: &Invoice) -> bool {
+    if invoice.submission.is_none() {
+        return invoice.charges.len() > 1;
+    }
+    let account = invoice.account();
+    let is_ours = account
+        .received()
+        .last()
+        .is_some_and(|line| line.posting.own);
+    account.sums.excess() > 0 && (is_ours || !account.fits_cancelled_debt())
+}
+
+/// Whether the invoice is FAILED because of a loss, and not because of its schedule.
+pub(super) fn is_stopped_by_loss(invoice: &Invoice) -> bool {
+    invoice.phase == Phase::Failed && invoice.account().is_stopped_by_loss
+}
+
+/// Whether the invoice was FAILED when its row was closed, and no operator has requeued it since.
+fn had_failed(invoice: &Invoice) -> bool {
+    let closing = invoice.extension.row.as_ref().and_then(|row| row.closing);
+    closing.is_some_and(|closing| closing.had_failed)
+}
+
+/// Whether workers must wait for an operator: the invoice has failed, was charged, or has lost
+/// money.
+pub(super) fn needs_operator(invoice: &Invoice, account: &Account) -> bool {
+    is_declined_for_good(invoice) || had_failed(invoice) || was_charged_or_lost(account)
+}
+
+/// Whether the invoice has had a loss, or a payment of ours, which was for all that was due. After
+/// either, only an operator starts another charge.
+fn was_charged_or_lost(account: &Account) -> bool {
+    account.has_lost_money() || account.book.lines.iter().any(|line| line.posting.own)
 }

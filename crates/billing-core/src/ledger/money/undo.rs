@@ -20,38 +20,84 @@ use super::returns::audit_void;
 use super::status::MoneyChangeCause;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
-pub(crate) fn strike_entry(
+/// Takes one of the invoice's undoable actions back. A repeat changes nothing.
+pub(crate) fn undo_action(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
-    strike: &StrikePayment,
+    undo: &UndoAction,
+    undoable: &[UndoableAction],
 ) -> Result<Reply, Rejection> {
-    let account = invoice.account();
-    let id = &strike.reference;
-    match account.book.line(id) {
-        Some(line) if line.is_payer_asked => disown_payment(cx, invoice, strike)?,
-        _ if account.book.is_void(id) && account.question_about(id).is_none() => {}
-        // Clients of earlier releases strike a payment that the bank has taken back.
-        Some(line) if line.is_all_lost() => {}
-        // The ledger would copy the dispute to the share again.
-        Some(line) if line.counts && account.book.is_copied_dispute(line) => {
-            let bound = "no dispute of a share: strike it on the invoice of its payment";
-            return Err(invalid("reference", bound));
-        }
-        Some(line) => {
-            check_room(invoice)?;
-            change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
-                let entry = id.clone();
-                append_fact(cx, invoice, FactKind::Struck { entry });
-                audit_void(cx, invoice, line, strike.evidence.clone());
-                doubt_money_back(cx, invoice, id);
-            });
-        }
-        None => {
-            let bound = "that of a payment which is recorded for the invoice";
-            return Err(invalid("reference", bound));
-        }
+    let journal = invoice.journal();
+    let fact = journal
+        .get(undo.number as usize)
+        .filter(|fact| fact.recorded_at == undo.recorded_at)
+        .ok_or_else(|| invalid("number", "that of an action on this invoice"))?;
+    let undone = match &fact.kind {
+        FactKind::Entry(posting) => FactKind::Retracted {
+            entry: posting.id.clone(),
+        },
+        _ => FactKind::Undone {
+            position: undo.number,
+        },
+    };
+    if journal.iter().any(|fact| fact.kind == undone) {
+        return invoice.status_reply();
     }
-    invoice.status_reply()
+    let mut facts = vec![undone];
+    let mut rise = None;
+    match &fact.kind {
+        FactKind::RiseAccepted(accepted) => rise = Some(accepted.clone()),
+        FactKind::VoidRowDecided(_) => {
+            let splits = splits_of_answer(&journal, undo.number as usize);
+            facts.extend(splits.map(|split| FactKind::Undone {
+                position: split as u32,
+            }));
+        }
+        _ => {}
+    }
+    let action = undoable
+        .iter()
+        .find(|action| action.number == undo.number)
+        .ok_or_else(|| invalid("number", "that of an operator's action which still stands"))?;
+    match action.warning.filter(|_| !cx.act.confirmed) {
+        Some(UndoWarning::MoneyMovedSince) => {
+            return Err(invalid(
+                "confirmed",
+                "true: money was charged or refunded since",
+            ));
+        }
+        Some(UndoWarning::NotByOperator) => {
+            let bound = "true: a worker or an earlier version has made this strike";
+            return Err(invalid("confirmed", bound));
+        }
+        None => check_room(invoice)?,
+    }
+    let what = AuditEvent::Undone {
+        action: action.kind,
+        entry: action.entry.clone(),
+        reason: undo.reason.clone(),
+    };
+    cx.audit_invoice(&invoice.id, what);
+    cx.evidence = undo
+        .reason
+        .clone()
+        .or(Evidence::new("an operator has undone it").ok());
+    if action.kind == ActionKind::Cancellation {
+        invoice.change().extension.stop_reason = None;
+    }
+    if let Some(rise) = rise {
+        // The ledger asks again, about the newest amount that it has heard of.
+        invoice.change().extension.rise.get_or_insert(rise);
+    }
+    append_facts(cx, invoice, MoneyChangeCause::Correction, facts)
+}
+
+/// Returns the positions of the splits that belong to the answer at this position.
+fn splits_of_answer(journal: &[Fact], position: usize) -> impl Iterator<Item = usize> {
+    (position + 1..journal.len()).take_while(|next| {
+        let fact = &journal[*next];
+        fact.origin == Origin::Ledger && matches!(fact.kind, FactKind::Split { .. })
+    })
 }
 
 /// Gives a typed entry, or an own invoice's payment in question, another amount or date. A
@@ -153,94 +199,6 @@ fn check_new_amount(
     }
 }
 
-pub(crate) fn audit_correction(
-    cx: &mut Context,
-    invoice: &Invoice,
-    id: &Reference,
-    amount: AmountMinor,
-    reason: Option<Evidence>,
-) {
-    let what = AuditEvent::EntryCorrected {
-        id: id.clone(),
-        amount,
-        currency: invoice.currency(),
-        reason,
-    };
-    cx.audit_invoice(&invoice.id, what);
-}
-
-/// Takes one of the invoice's undoable actions back. A repeat changes nothing.
-pub(crate) fn undo_action(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    undo: &UndoAction,
-    undoable: &[UndoableAction],
-) -> Result<Reply, Rejection> {
-    let journal = invoice.journal();
-    let fact = journal
-        .get(undo.number as usize)
-        .filter(|fact| fact.recorded_at == undo.recorded_at)
-        .ok_or_else(|| invalid("number", "that of an action on this invoice"))?;
-    let undone = match &fact.kind {
-        FactKind::Entry(posting) => FactKind::Retracted {
-            entry: posting.id.clone(),
-        },
-        _ => FactKind::Undone {
-            position: undo.number,
-        },
-    };
-    if journal.iter().any(|fact| fact.kind == undone) {
-        return invoice.status_reply();
-    }
-    let mut facts = vec![undone];
-    let mut rise = None;
-    match &fact.kind {
-        FactKind::RiseAccepted(accepted) => rise = Some(accepted.clone()),
-        FactKind::VoidRowDecided(_) => {
-            let splits = splits_of_answer(&journal, undo.number as usize);
-            facts.extend(splits.map(|split| FactKind::Undone {
-                position: split as u32,
-            }));
-        }
-        _ => {}
-    }
-    let action = undoable
-        .iter()
-        .find(|action| action.number == undo.number)
-        .ok_or_else(|| invalid("number", "that of an operator's action which still stands"))?;
-    match action.warning.filter(|_| !cx.act.confirmed) {
-        Some(UndoWarning::MoneyMovedSince) => {
-            return Err(invalid(
-                "confirmed",
-                "true: money was charged or refunded since",
-            ));
-        }
-        Some(UndoWarning::NotByOperator) => {
-            let bound = "true: a worker or an earlier version has made this strike";
-            return Err(invalid("confirmed", bound));
-        }
-        None => check_room(invoice)?,
-    }
-    let what = AuditEvent::Undone {
-        action: action.kind,
-        entry: action.entry.clone(),
-        reason: undo.reason.clone(),
-    };
-    cx.audit_invoice(&invoice.id, what);
-    cx.evidence = undo
-        .reason
-        .clone()
-        .or(Evidence::new("an operator has undone it").ok());
-    if action.kind == ActionKind::Cancellation {
-        invoice.change().extension.stop_reason = None;
-    }
-    if let Some(rise) = rise {
-        // The ledger asks again, about the newest amount that it has heard of.
-        invoice.change().extension.rise.get_or_insert(rise);
-    }
-    append_facts(cx, invoice, MoneyChangeCause::Correction, facts)
-}
-
 /// Whether the entry has had this amount and date at any time.
 fn had_values(
     invoice: &Invoice,
@@ -261,6 +219,56 @@ fn had_values(
     })
 }
 
+pub(crate) fn audit_correction(
+    cx: &mut Context,
+    invoice: &Invoice,
+    id: &Reference,
+    amount: AmountMinor,
+    reason: Option<Evidence>,
+) {
+    let what = AuditEvent::EntryCorrected {
+        id: id.clone(),
+        amount,
+        currency: invoice.currency(),
+        reason,
+    };
+    cx.audit_invoice(&invoice.id, what);
+}
+
+pub(crate) fn strike_entry(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    strike: &StrikePayment,
+) -> Result<Reply, Rejection> {
+    let account = invoice.account();
+    let id = &strike.reference;
+    match account.book.line(id) {
+        Some(line) if line.is_payer_asked => disown_payment(cx, invoice, strike)?,
+        _ if account.book.is_void(id) && account.question_about(id).is_none() => {}
+        // Clients of earlier releases strike a payment that the bank has taken back.
+        Some(line) if line.is_all_lost() => {}
+        // The ledger would copy the dispute to the share again.
+        Some(line) if line.counts && account.book.is_copied_dispute(line) => {
+            let bound = "no dispute of a share: strike it on the invoice of its payment";
+            return Err(invalid("reference", bound));
+        }
+        Some(line) => {
+            check_room(invoice)?;
+            change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
+                let entry = id.clone();
+                append_fact(cx, invoice, FactKind::Struck { entry });
+                audit_void(cx, invoice, line, strike.evidence.clone());
+                doubt_money_back(cx, invoice, id);
+            });
+        }
+        None => {
+            let bound = "that of a payment which is recorded for the invoice";
+            return Err(invalid("reference", bound));
+        }
+    }
+    invoice.status_reply()
+}
+
 /// Records an operator's word that the payment in question is not for this invoice. Unlike any
 /// other strike it is no loss, so the invoice goes on as before the question.
 fn disown_payment(
@@ -279,12 +287,4 @@ fn disown_payment(
         cx.audit_invoice(&invoice.id, what);
     });
     Ok(())
-}
-
-/// Returns the positions of the splits that belong to the answer at this position.
-fn splits_of_answer(journal: &[Fact], position: usize) -> impl Iterator<Item = usize> {
-    (position + 1..journal.len()).take_while(|next| {
-        let fact = &journal[*next];
-        fact.origin == Origin::Ledger && matches!(fact.kind, FactKind::Split { .. })
-    })
 }

@@ -1,4 +1,5 @@
-//! Records what the cancellation of an own invoice gives up. See docs/internals/own-sum.md.
+//! Builds the waivers of an own invoice, and records what its cancellation gives up. See
+//! docs/internals/own-sum.md.
 
 use std::sync::Arc;
 
@@ -22,7 +23,6 @@ pub(super) fn give_up_with_cancellation(cx: &mut Context, invoice: &mut InvoiceH
     }
 }
 
-/// Builds a waiver for the invoice with this account.
 pub(crate) fn waiver(account: &Account, amount: i64, kept: Option<&Reference>) -> FactKind {
     FactKind::Waived(Box::new(Waiver {
         amount,
@@ -74,8 +74,8 @@ pub(super) fn explain_refunds(
     }
 }
 
-/// Adds the waiver for a decision from before the one sum. That of a cancellation has its date, and is undone
-/// with it.
+/// Adds the waiver for a decision from before the one sum. That of a cancellation has its date, and
+/// is undone with it.
 pub(super) fn add_waiver(cx: &Context, invoice: &mut InvoiceHandle, amount: i64) {
     let account = invoice.account();
     let kept = account.received().next().filter(|_| amount < 0);

@@ -1,5 +1,5 @@
-//! A person's decisions that concern both a worker's invoice and an own one: whether an attempt has charged,
-//! and the end of a lease or of a need. Those that are only about money are in `money/`.
+//! A person's decisions that concern both a worker's invoice and an own one: whether an attempt has
+//! charged, and the end of a lease or of a need. Those that are only about money are in `money/`.
 
 use billing_account::Question;
 use billing_leases::{LeaseEnd, Proof};
@@ -23,6 +23,43 @@ use crate::ledger::own_charge::{
     resolve_own_charged, resolve_own_not_charged,
 };
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
+
+/// Applies an operator's finding that an attempt did or did not charge the customer.
+///
+/// "Charged" records the payment, even if it was struck before. If the payment is recorded
+/// already, the finding confirms it, which can end its review.
+///
+/// "Not charged" ends the unresolved attempt. The invoice becomes FAILED, unless its balance or
+/// a requested cancellation decides otherwise. Refused while the invoice is leased, or a
+/// payment could still appear.
+pub(crate) fn resolve_charge(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    resolve: &ResolveCharge,
+) -> Result<Reply, Rejection> {
+    check_key(cx, &resolve.invoice, &resolve.key)?;
+    match &resolve.verdict {
+        Resolution::Charged(charged) => resolve_charged(cx, invoice, resolve, charged),
+        Resolution::NotCharged => resolve_not_charged(cx, invoice, resolve),
+    }
+}
+
+/// Resolves a charge with the date that a person has found for its payment.
+pub(crate) fn resolve_on(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    resolve: &ResolveCharge,
+    date: EntryDate,
+) -> Result<Reply, Rejection> {
+    cx.act.at = Some(date.at);
+    cx.act.day = date.day;
+    resolve_charge(cx, invoice, resolve)?;
+    if let Resolution::Charged(charged) = &resolve.verdict {
+        let entry = entry_of(invoice, &charged.reference);
+        replace_date(cx, invoice, &entry, date, TimeRange::at(date.at));
+    }
+    invoice.status_reply()
+}
 
 /// Records a payment that an operator has found. If it is recorded already, the operator
 /// thereby confirms that it pays the invoice.
@@ -101,56 +138,6 @@ fn resolve_charged(
     invoice.status_reply()
 }
 
-fn audit_resolved(
-    cx: &mut Context,
-    invoice: &Invoice,
-    resolve: &ResolveCharge,
-    number: Option<AttemptNumber>,
-) {
-    let what = AuditEvent::Resolved {
-        verdict: resolve.verdict.clone(),
-        evidence: resolve.evidence.clone(),
-    };
-    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, number);
-}
-
-/// Resolves a charge with the date that a person has found for its payment.
-pub(crate) fn resolve_on(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    resolve: &ResolveCharge,
-    date: EntryDate,
-) -> Result<Reply, Rejection> {
-    cx.act.at = Some(date.at);
-    cx.act.day = date.day;
-    resolve_charge(cx, invoice, resolve)?;
-    if let Resolution::Charged(charged) = &resolve.verdict {
-        let entry = entry_of(invoice, &charged.reference);
-        replace_date(cx, invoice, &entry, date, TimeRange::at(date.at));
-    }
-    invoice.status_reply()
-}
-
-/// Applies an operator's finding that an attempt did or did not charge the customer.
-///
-/// "Charged" records the payment, even if it was struck before. If the payment is recorded
-/// already, the finding confirms it, which can end its review.
-///
-/// "Not charged" ends the unresolved attempt. The invoice becomes FAILED, unless its balance or
-/// a requested cancellation decides otherwise. Refused while the invoice is leased, or a
-/// payment could still appear.
-pub(crate) fn resolve_charge(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    resolve: &ResolveCharge,
-) -> Result<Reply, Rejection> {
-    check_key(cx, &resolve.invoice, &resolve.key)?;
-    match &resolve.verdict {
-        Resolution::Charged(charged) => resolve_charged(cx, invoice, resolve, charged),
-        Resolution::NotCharged => resolve_not_charged(cx, invoice, resolve),
-    }
-}
-
 /// Ends the unresolved attempt because an operator has found no payment. Refused while the
 /// invoice is leased, a request may be in flight, or the provider needs time, because the
 /// payment could still appear.
@@ -213,7 +200,20 @@ fn resolve_not_charged(
     invoice.status_reply()
 }
 
-/// Ends that need. Changes nothing without it.
+fn audit_resolved(
+    cx: &mut Context,
+    invoice: &Invoice,
+    resolve: &ResolveCharge,
+    number: Option<AttemptNumber>,
+) {
+    let what = AuditEvent::Resolved {
+        verdict: resolve.verdict.clone(),
+        evidence: resolve.evidence.clone(),
+    };
+    cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, number);
+}
+
+/// Notes that a person has checked the failed refunds. Changes nothing without one.
 pub(crate) fn check_failed_refunds(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
@@ -225,7 +225,7 @@ pub(crate) fn check_failed_refunds(
     invoice.status_reply()
 }
 
-/// Ends that need, or gives up the open sum of an own invoice. Changes nothing without either.
+/// Gives up a late return, or the open sum of an own invoice. Changes nothing without either.
 pub(crate) fn check_late_return(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,

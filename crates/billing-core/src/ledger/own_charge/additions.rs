@@ -1,5 +1,5 @@
-//! The places at which releases 6 and 7 leave today's rules for own charges. Each is one named
-//! branch. Rejections and reasons are part of a replay, so their words must not change either.
+//! The places at which releases 6 and 7 leave today's rules for own charges. Rejections and reasons
+//! are part of a replay, so their words must not change either.
 
 use billing_types::{Addition, AmountMinor, Doubt, MoneyBack, Reference, Rejection, invalid};
 
@@ -42,8 +42,8 @@ pub(super) fn failed_payment_article(cx: &Context) -> &'static str {
     }
 }
 
-/// Whether the journal has this return or refund of the payment. Refuses the id of any other
-/// entry, and another amount than the recorded one.
+/// Whether the journal has this return or refund of the payment, by the rule of release 7. Refuses
+/// the id of any other entry, and another amount than the recorded one.
 pub(super) fn has_money_back(
     invoice: &Invoice,
     payment: &Reference,

@@ -1,5 +1,5 @@
-//! Ends an own attempt that has not charged, and sets the time for the next one. Opens it again if a
-//! person has ended it, and a holder's late report shows that it may have charged after all.
+//! Ends an own attempt that has not charged, and sets the time for the next one. Opens it again if
+//! a person has ended it, and a holder's late report shows that it may have charged after all.
 
 use billing_leases::{Attempt, Proof};
 use billing_types::{

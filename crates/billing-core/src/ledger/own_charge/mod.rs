@@ -6,11 +6,12 @@
 //!
 //! - `permission/` gives permissions, and takes the outcome of each.
 //! - `payment/` follows a payment after its request.
-//! - `invoice/` lets the application change its invoice.
+//! - `invoice/` lets the application or a person change the invoice, and builds its views.
 //!
 //! All three use these files:
 //!
-//! - `state.rs` says why a caller gets no permission, and `next_call.rs` when it is to ask again.
+//! - `state.rs` says why a caller gets no permission and which invoices are own ones, and
+//!   `next_call.rs` when to ask again.
 //! - `attempt_end.rs` ends an attempt that has not charged.
 //! - `additions.rs` has what releases 6 and 7 do differently.
 

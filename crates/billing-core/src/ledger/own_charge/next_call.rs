@@ -15,7 +15,6 @@ const POLL_MS: u64 = 5_000;
 /// The wait for an operator or for the application's own database.
 const MINUTE_MS: u64 = 60_000;
 
-/// Returns the state with the advice.
 pub(crate) fn with_next_call(
     cx: &Context,
     invoice: &Invoice,

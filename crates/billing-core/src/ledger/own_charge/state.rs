@@ -1,4 +1,5 @@
-//! Says why an application may not charge an invoice now, and which invoices are its own.
+//! Says why an application may not charge an invoice now, and which invoices are its own. Keeps the
+//! review of an unresolved attempt up to date.
 
 use billing_leases::Attempt;
 use billing_types::{

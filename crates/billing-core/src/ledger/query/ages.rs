@@ -16,8 +16,8 @@ impl Ledger {
     /// The ledger does not store when a status began. A PENDING invoice counts from its due date,
     /// unless it waits for a retry. A PROCESSING one counts from the grant of its lease. The others
     /// count from the start of their last attempt, or from their due date if they have none. PAID
-    /// and CANCELLED invoices do not wait. An attempt that waits for its look-up is left out, because
-    /// it needs a person when that is overdue.
+    /// and CANCELLED invoices do not wait. An attempt that waits for its look-up is left out,
+    /// because it needs a person when that is overdue.
     ///
     /// For PENDING, the page has at most one time: that of the invoice which is claimed next. It
     /// may be in the future, and is 0 for an invoice with a waiting charge request.

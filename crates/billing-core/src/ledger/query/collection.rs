@@ -21,7 +21,8 @@ use crate::ledger::worker::awaits_new_method;
 
 impl Ledger {
     /// Returns one item for each record in memory, in no order: the invoice, or None if it is
-    /// finished. So a caller can pause after a fixed amount of work. Call it on a copy of the ledger.
+    /// finished. So a caller can pause after a fixed amount of work. Call it on a copy of the
+    /// ledger.
     pub fn unfinished(&self) -> impl Iterator<Item = Option<Unfinished<'_>>> {
         let workers = running_workers(&self.cx);
         self.invoices.plain_values().map(move |invoice| {

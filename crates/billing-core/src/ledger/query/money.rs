@@ -1,5 +1,5 @@
-//! Builds what readers see of an invoice's money: its balance, the sum to refund, and the actions that an
-//! operator can undo. These also depend on the invoices that share a payment with it.
+//! Builds what readers see of an invoice's money: its balance, the sum to refund, and the actions
+//! that an operator can undo. These also depend on the invoices that share a payment with it.
 
 use billing_account::{Account, Line, Question, standing_facts};
 use billing_types::release::JOURNAL;
@@ -26,8 +26,8 @@ pub(crate) struct MoneyView {
     pub journal: Option<JournalView>,
 }
 
-/// A record with older money keeps its sums. From release 5 on, it also shows what an operator can undo
-/// or correct.
+/// A record with older money keeps its sums. From release 5 on, it also shows what an operator can
+/// undo or correct.
 pub(super) fn money_view(ledger: &Ledger, invoice: &Invoice) -> MoneyView {
     let account = invoice.account();
     let has_journals = ledger.cx.release >= JOURNAL;
@@ -93,6 +93,90 @@ impl Ledger {
         };
         facts.iter().filter_map(describe).collect()
     }
+
+    /// Returns what clients see of the invoice's journal.
+    fn journal_view(&self, invoice: &Invoice, account: &Account) -> JournalView {
+        let grace_until = invoice.extension.grace_until;
+        let books = books_view(&self.cx, invoice, account);
+        let lacks_total = books.as_ref().is_some_and(|books| books.total.is_none());
+        let mut view = JournalView::new(invoice.version());
+        view.undoable = self.undoable(invoice, account);
+        view.open_disputes = account.book.open_disputes.clone();
+        view.dispute_stages = account
+            .book
+            .open_disputes
+            .iter()
+            .map(|open| dispute_stage(&invoice.journal(), &open.id))
+            .collect();
+        view.grace_ms = grace_until.map_or(0, |until| self.cx.scalars.now.ms_until(until));
+        // A settled record of an earlier release keeps its sums until its money changes.
+        view.rule_change = account.rule_change.filter(|_| invoice.has_journal());
+        view.rise = if invoice.has_read_sums() {
+            invoice.rise_of_reading(&invoice.journal(), account)
+        } else {
+            invoice.extension.rise.as_deref().cloned()
+        };
+        view.is_void_row_decided = account.book.void_row_answer.is_some();
+        view.lost_change = account.lost_change().cloned();
+        view.books = books;
+        view.highest_accepted = lacks_total
+            .then(|| highest_accepted(&invoice.journal()))
+            .flatten();
+        view
+    }
+
+    /// Returns what the application may refund without a person. It is 0 during any question, open
+    /// dispute or running payment, and if the excess consists only of typed transfers, which may be
+    /// slips.
+    pub(crate) fn sum_to_refund(&self, invoice: &Invoice) -> u64 {
+        if !matches!(invoice.phase, Phase::Review(_)) || invoice.may_be_charged() {
+            return 0;
+        }
+        let account = invoice.account();
+        let excess = self.shown_balance(invoice, &account).to_refund;
+        let is_asked = !account.questions.is_empty()
+            || invoice.share_question().is_some()
+            || invoice.asks_about_look_up();
+        // No attempt and no news has told the amount of such a payment.
+        let is_guessed =
+            |line: &Line| line.is_from_outside() && is_only_implied(invoice, line.id());
+        let typed: u64 = account
+            .book
+            .payments()
+            .filter(|line| line.is_typed_transfer())
+            .map(Line::left)
+            .sum();
+        if is_asked || typed >= excess || account.received().any(is_guessed) {
+            0
+        } else {
+            excess
+        }
+    }
+
+    /// Returns the balance that readers see. It has no guessed sum to refund.
+    fn shown_balance(&self, invoice: &Invoice, account: &Account) -> Balance {
+        let mut balance = account.balance;
+        let may_be_owed = takes_totals(&self.cx) && account.is_cancelled_debt_paid();
+        // The excess may be meant for the customer's other invoice.
+        let awaits_split = takes_totals(&self.cx)
+            && balance.to_refund > 0
+            && self
+                .next_step(invoice, account)
+                .is_some_and(|step| step.kind == NextStepKind::SplitPayment);
+        let is_own_unsure = hides_own_excess(&self.cx, invoice);
+        if hides_excess(&self.cx, account) || may_be_owed || awaits_split || is_own_unsure {
+            balance.to_refund = 0;
+        }
+        balance
+    }
+}
+
+/// Whether readers see no sum to refund, because an own payment may count twice or too high.
+fn hides_own_excess(cx: &Context, invoice: &Invoice) -> bool {
+    cx.has(Addition::OwnPayments)
+        && invoice.has_own_charges()
+        && is_own_excess_unsure(invoice)
+        && rule!(NoRefundOfPaymentInQuestion)
 }
 
 /// Returns the kind, the entry and the amount of the action that this fact stands for. None: it is
@@ -223,8 +307,8 @@ fn has_money_moved_after(account: &Account, position: usize) -> bool {
     })
 }
 
-/// Whether money has moved on the invoice that has a share of this payment of `holder`, since it got
-/// that share. None stands for any payment of `holder`.
+/// Whether money has moved on the invoice that has a share of this payment of `holder`, since it
+/// got that share. None stands for any payment of `holder`.
 fn is_share_used(recipient: &Account, holder: &InvoiceId, payment: Option<&Reference>) -> bool {
     let is_meant = |share: &&Line| match payment {
         Some(id) => share.id() == id,
@@ -232,91 +316,4 @@ fn is_share_used(recipient: &Account, holder: &InvoiceId, payment: Option<&Refer
     };
     let mut shares = recipient.book.lines.iter().filter(is_meant);
     shares.any(|share| has_money_moved_after(recipient, share.position))
-}
-
-impl Ledger {
-    /// Returns what clients see of the invoice's journal.
-    fn journal_view(&self, invoice: &Invoice, account: &Account) -> JournalView {
-        let grace_until = invoice.extension.grace_until;
-        let books = books_view(&self.cx, invoice, account);
-        let lacks_total = books.as_ref().is_some_and(|books| books.total.is_none());
-        let mut view = JournalView::new(invoice.version());
-        view.undoable = self.undoable(invoice, account);
-        view.open_disputes = account.book.open_disputes.clone();
-        view.dispute_stages = account
-            .book
-            .open_disputes
-            .iter()
-            .map(|open| dispute_stage(&invoice.journal(), &open.id))
-            .collect();
-        view.grace_ms = grace_until.map_or(0, |until| self.cx.scalars.now.ms_until(until));
-        // A settled record of an earlier release keeps its sums until its money changes.
-        view.rule_change = account.rule_change.filter(|_| invoice.has_journal());
-        view.rise = if invoice.has_read_sums() {
-            invoice.rise_of_reading(&invoice.journal(), account)
-        } else {
-            invoice.extension.rise.as_deref().cloned()
-        };
-        view.is_void_row_decided = account.book.void_row_answer.is_some();
-        view.lost_change = account.lost_change().cloned();
-        view.books = books;
-        view.highest_accepted = lacks_total
-            .then(|| highest_accepted(&invoice.journal()))
-            .flatten();
-        view
-    }
-}
-
-/// Whether readers see no sum to refund, because an own payment may count twice or too high.
-fn hides_own_excess(cx: &Context, invoice: &Invoice) -> bool {
-    cx.has(Addition::OwnPayments)
-        && invoice.has_own_charges()
-        && is_own_excess_unsure(invoice)
-        && rule!(NoRefundOfPaymentInQuestion)
-}
-
-impl Ledger {
-    /// Returns what the application may refund without a person. It is 0 during any question, open
-    /// dispute or running payment, and if the excess consists only of typed transfers, which may be slips.
-    pub(crate) fn sum_to_refund(&self, invoice: &Invoice) -> u64 {
-        if !matches!(invoice.phase, Phase::Review(_)) || invoice.may_be_charged() {
-            return 0;
-        }
-        let account = invoice.account();
-        let excess = self.shown_balance(invoice, &account).to_refund;
-        let is_asked = !account.questions.is_empty()
-            || invoice.share_question().is_some()
-            || invoice.asks_about_look_up();
-        // No attempt and no news has told the amount of such a payment.
-        let is_guessed =
-            |line: &Line| line.is_from_outside() && is_only_implied(invoice, line.id());
-        let typed: u64 = account
-            .book
-            .payments()
-            .filter(|line| line.is_typed_transfer())
-            .map(Line::left)
-            .sum();
-        if is_asked || typed >= excess || account.received().any(is_guessed) {
-            0
-        } else {
-            excess
-        }
-    }
-
-    /// Returns the balance that readers see. It has no guessed sum to refund.
-    fn shown_balance(&self, invoice: &Invoice, account: &Account) -> Balance {
-        let mut balance = account.balance;
-        let may_be_owed = takes_totals(&self.cx) && account.is_cancelled_debt_paid();
-        // The excess may be meant for the customer's other invoice.
-        let awaits_split = takes_totals(&self.cx)
-            && balance.to_refund > 0
-            && self
-                .next_step(invoice, account)
-                .is_some_and(|step| step.kind == NextStepKind::SplitPayment);
-        let is_own_unsure = hides_own_excess(&self.cx, invoice);
-        if hides_excess(&self.cx, account) || may_be_owed || awaits_split || is_own_unsure {
-            balance.to_refund = 0;
-        }
-        balance
-    }
 }

@@ -1,5 +1,5 @@
-//! Says what a person must do next about an invoice. A refund comes last, because each open question
-//! can change its sum.
+//! Says what a person must do next about an invoice. A refund comes last, because each open
+//! question can change its sum.
 
 use billing_account::{Account, Question};
 use billing_types::{InvoiceNextStep, NextStepKind};
@@ -14,7 +14,7 @@ use crate::ledger::money::{
 use crate::ledger::record::{Invoice, Phase};
 use crate::ledger::worker::{hides_excess, needs_total};
 
-/// Returns the next step of [`money_view`].
+/// Returns the next step of `money_view`.
 pub(super) fn next_step_for_readers(ledger: &Ledger, invoice: &Invoice) -> Option<InvoiceNextStep> {
     if invoice.has_older_money() {
         return next_step_v4(ledger, invoice);
@@ -118,8 +118,8 @@ impl Ledger {
             && (!account.book.has_one_sum || account.is_cancelled_debt_paid())
         {
             refund.kind = NextStepKind::KeepOrRefund;
-            // The question is whether this payment was owed. One from before the cancellation was, so
-            // a true answer about it would keep the excess.
+            // The question is whether this payment was owed. One from before the cancellation was,
+            // so a true answer about it would keep the excess.
             let mut late = account.payments_after_cancellation();
             if !late.any(|line| refund.entry.as_ref() == Some(line.id()))
                 && let Some(newest) = account.payments_after_cancellation().last()

@@ -1,5 +1,5 @@
-//! Builds what readers see of a record whose money is in the fields of releases 1 to 4, by the rules of
-//! release 4. Such a record keeps its sums until its money changes.
+//! Builds what readers see of a record whose money is in the fields of releases 1 to 4, by the
+//! rules of release 4. Such a record keeps its sums until its money changes.
 
 use billing_types::legacy_entry::{Decision, Question};
 use billing_types::{InvoiceId, InvoiceNextStep, NextStepKind, Reference, StopReason};

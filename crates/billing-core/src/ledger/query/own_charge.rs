@@ -31,8 +31,8 @@ impl Ledger {
         known.map_or(Ok(()), |invoice| check_is_own(&invoice))
     }
 
-    /// Returns what an application sees of its invoice. `archived` is its record, if it has left the
-    /// memory. Refuses an unknown invoice, and one that workers may charge.
+    /// Returns what an application sees of its invoice. `archived` is its record, if it has left
+    /// the memory. Refuses an unknown invoice, and one that workers may charge.
     pub fn own_invoice(
         &self,
         id: &InvoiceId,

@@ -14,6 +14,46 @@ use crate::ledger::tables::{SearchKey, unpack};
 /// time zone. A search for a longer period reads every invoice.
 const MONTHS_MERGED_MAX: usize = 26;
 
+impl Ledger {
+    /// Returns a page of the invoices in memory that have a selected movement. The page is ordered
+    /// by id, and begins above `after`.
+    #[must_use]
+    pub fn movements(
+        &self,
+        filter: &MovementFilter,
+        after: Option<&InvoiceId>,
+        limit: usize,
+    ) -> ScanPage<InvoiceMovements> {
+        let select = |id: &InvoiceId| self.movements_of(filter, id);
+        let keys = movement_keys(filter);
+        if keys.is_empty() {
+            return scan(self.ids_after(after), limit, select);
+        }
+        // One id more than a scan reads, so that the scan sees whether the list goes on.
+        let ids: BTreeSet<&InvoiceId> = keys
+            .iter()
+            .flat_map(|key| self.index.listings.ids_with(key, after).take(PAGE_MAX + 1))
+            .collect();
+        scan(ids.into_iter(), limit, select)
+    }
+
+    /// Returns the selected movements of one invoice. None: it has none, or is not in memory.
+    #[must_use]
+    pub fn movements_of(
+        &self,
+        filter: &MovementFilter,
+        id: &InvoiceId,
+    ) -> Option<InvoiceMovements> {
+        select(filter, &*self.invoices.peek(id)?)
+    }
+
+    /// Whether an invoice in memory has a movement without a date.
+    #[must_use]
+    pub fn has_undated_movements(&self) -> bool {
+        self.index.listings.has(&SearchKey::Undated)
+    }
+}
+
 /// Returns the keys under which an index finds all candidates. Empty: every invoice is one.
 #[must_use]
 pub fn movement_keys(filter: &MovementFilter) -> Vec<SearchKey> {
@@ -55,44 +95,4 @@ fn select(filter: &MovementFilter, invoice: &Invoice) -> Option<InvoiceMovements
             other_money,
         )
     })
-}
-
-impl Ledger {
-    /// Returns a page of the invoices in memory that have a selected movement. The page is ordered
-    /// by id, and begins above `after`.
-    #[must_use]
-    pub fn movements(
-        &self,
-        filter: &MovementFilter,
-        after: Option<&InvoiceId>,
-        limit: usize,
-    ) -> ScanPage<InvoiceMovements> {
-        let select = |id: &InvoiceId| self.movements_of(filter, id);
-        let keys = movement_keys(filter);
-        if keys.is_empty() {
-            return scan(self.ids_after(after), limit, select);
-        }
-        // One id more than a scan reads, so that the scan sees whether the list goes on.
-        let ids: BTreeSet<&InvoiceId> = keys
-            .iter()
-            .flat_map(|key| self.index.listings.ids_with(key, after).take(PAGE_MAX + 1))
-            .collect();
-        scan(ids.into_iter(), limit, select)
-    }
-
-    /// Returns the selected movements of one invoice. None: it has none, or is not in memory.
-    #[must_use]
-    pub fn movements_of(
-        &self,
-        filter: &MovementFilter,
-        id: &InvoiceId,
-    ) -> Option<InvoiceMovements> {
-        select(filter, &*self.invoices.peek(id)?)
-    }
-
-    /// Whether an invoice in memory has a movement without a date.
-    #[must_use]
-    pub fn has_undated_movements(&self) -> bool {
-        self.index.listings.has(&SearchKey::Undated)
-    }
 }

@@ -339,32 +339,7 @@ impl Ledger {
             _ => scan(self.ids_after(after), limit, show),
         }
     }
-}
 
-/// Returns a page with what `show` makes of the records `ids`, and skips a record if that is
-/// None. Reads at most [`PAGE_MAX`] records, because no log entry is applied meanwhile.
-pub(super) fn scan<'a, T>(
-    ids: impl Iterator<Item = &'a InvoiceId>,
-    limit: usize,
-    show: impl Fn(&InvoiceId) -> Option<T>,
-) -> ScanPage<T> {
-    let mut rows = Vec::new();
-    let mut last: Option<&InvoiceId> = None;
-    for (nth, id) in ids.enumerate() {
-        if rows.len() >= limit || nth == PAGE_MAX {
-            let more_after = last.cloned();
-            return ScanPage { rows, more_after };
-        }
-        last = Some(id);
-        rows.extend(show(id));
-    }
-    ScanPage {
-        rows,
-        more_after: None,
-    }
-}
-
-impl Ledger {
     /// Returns the ids of all records in memory in order, from the first one above `after`.
     pub(crate) fn ids_after<'a>(
         &'a self,
@@ -494,32 +469,7 @@ impl Ledger {
             oldest_index,
         })
     }
-}
 
-/// Returns the invoice's customer, amount and due date as submitted, or None if it was never
-/// submitted.
-fn bill_view(invoice: &Invoice) -> Option<Bill> {
-    let submission = invoice.submission.as_ref()?;
-    Some(Bill {
-        invoice: invoice.id.clone(),
-        customer: submission.customer.clone(),
-        amount: submission.amount,
-        currency: submission.currency,
-        due_at: submission.due_at,
-        priority: submission.priority,
-    })
-}
-
-/// Like [`bill_view`], with the amount that the next charge takes. None: there is
-/// nothing to charge.
-pub(crate) fn bill_to_charge(invoice: &Invoice) -> Option<Bill> {
-    Some(Bill {
-        amount: invoice.amount_to_charge()?,
-        ..bill_view(invoice)?
-    })
-}
-
-impl Ledger {
     /// Builds the view that clients get of a record.
     pub(super) fn view(&self, invoice: &Invoice) -> InvoiceView {
         let review = match invoice.phase {
@@ -596,6 +546,66 @@ impl Ledger {
     pub fn lists_payments(&self, source: &SourceId) -> bool {
         has_payments_query(&self.cx, source)
     }
+
+    /// Returns an archived record as clients see it. None: it only keeps early news, or the bytes
+    /// are no archived record.
+    #[must_use]
+    pub fn archived_view(&self, record: &[u8]) -> Option<InvoiceView> {
+        self.archived_if(&InvoiceFilter::default(), record)
+    }
+
+    /// Like [`Ledger::archived_view`], and None if the invoice does not match the filter.
+    #[must_use]
+    pub fn archived_if(&self, filter: &InvoiceFilter, record: &[u8]) -> Option<InvoiceView> {
+        let invoice = unpack(record).filter(|invoice| filter.matches(invoice))?;
+        Some(self.view(&invoice))
+    }
+}
+
+/// Returns a page with what `show` makes of the records `ids`, and skips a record if that is
+/// None. Reads at most [`PAGE_MAX`] records, because no log entry is applied meanwhile.
+pub(super) fn scan<'a, T>(
+    ids: impl Iterator<Item = &'a InvoiceId>,
+    limit: usize,
+    show: impl Fn(&InvoiceId) -> Option<T>,
+) -> ScanPage<T> {
+    let mut rows = Vec::new();
+    let mut last: Option<&InvoiceId> = None;
+    for (nth, id) in ids.enumerate() {
+        if rows.len() >= limit || nth == PAGE_MAX {
+            let more_after = last.cloned();
+            return ScanPage { rows, more_after };
+        }
+        last = Some(id);
+        rows.extend(show(id));
+    }
+    ScanPage {
+        rows,
+        more_after: None,
+    }
+}
+
+/// Returns the invoice's customer, amount and due date as submitted, or None if it was never
+/// submitted.
+fn bill_view(invoice: &Invoice) -> Option<Bill> {
+    let submission = invoice.submission.as_ref()?;
+    Some(Bill {
+        invoice: invoice.id.clone(),
+        customer: submission.customer.clone(),
+        amount: submission.amount,
+        currency: submission.currency,
+        due_at: submission.due_at,
+        priority: submission.priority,
+    })
+}
+
+/// Like [`bill_view`], with the amount that the next charge takes. None: there is
+/// nothing to charge.
+pub(crate) fn bill_to_charge(invoice: &Invoice) -> Option<Bill> {
+    Some(Bill {
+        amount: invoice.amount_to_charge()?,
+        ..bill_view(invoice)?
+    })
 }
 
 /// Returns the words of an invoice's findings.
@@ -652,20 +662,4 @@ fn collection_view(cx: &Context, invoice: &Invoice) -> Option<CollectionView> {
         view.failed_refunds = invoice.extension.failed_refunds.clone().unwrap_or_default();
         view
     })
-}
-
-impl Ledger {
-    /// Returns an archived record as clients see it. None: it only keeps early news, or the bytes are
-    /// no archived record.
-    #[must_use]
-    pub fn archived_view(&self, record: &[u8]) -> Option<InvoiceView> {
-        self.archived_if(&InvoiceFilter::default(), record)
-    }
-
-    /// Like [`Ledger::archived_view`], and None if the invoice does not match the filter.
-    #[must_use]
-    pub fn archived_if(&self, filter: &InvoiceFilter, record: &[u8]) -> Option<InvoiceView> {
-        let invoice = unpack(record).filter(|invoice| filter.matches(invoice))?;
-        Some(self.view(&invoice))
-    }
 }

@@ -18,8 +18,8 @@ impl Invoice {
         self.has_journal() || self.extension.entries.is_some()
     }
 
-    /// Whether the record has no journal, and more than a debt to say about its money. Only `older/`
-    /// can then read it. An earlier release has stored it, or it comes from a row.
+    /// Whether the record has no journal, and more than a debt to say about its money. Only
+    /// `older/` can then read it. An earlier release has stored it, or it comes from a row.
     pub(crate) fn has_older_money(&self) -> bool {
         if self.has_journal() {
             return false;

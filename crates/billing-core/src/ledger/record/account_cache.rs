@@ -18,7 +18,6 @@ struct CachedAccount {
 }
 
 impl AccountCache {
-    /// Returns `Account::new(journal, currency)`.
     pub(super) fn get(&self, journal: &[Fact], currency: Option<Currency>) -> Arc<Account> {
         let build = || Arc::new(Account::new(journal, currency));
         let cached = self.0.get_or_init(|| {

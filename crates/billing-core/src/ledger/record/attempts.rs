@@ -1,4 +1,4 @@
-//! What an invoice's attempts, its provider object and its payments say about each other.
+//! Reads and updates an invoice's attempts, its provider object and its recorded payments.
 
 use billing_leases::Attempt;
 use billing_types::limits::LOST_ATTEMPTS_MAX;
@@ -14,7 +14,8 @@ impl Invoice {
         self.slot.attempts().iter()
     }
 
-    /// Returns the newest attempt that a client has begun. An outside payment has a number, and no terms.
+    /// Returns the newest attempt that a client has begun. An outside payment has a number, and no
+    /// terms.
     pub(crate) fn newest_begun_attempt(&self) -> Option<&Attempt> {
         self.attempts().rfind(|attempt| attempt.terms.is_some())
     }
@@ -98,8 +99,9 @@ impl Invoice {
         self.slot.check_token(&self.id, token)
     }
 
-    /// Whether look-ups have ended so many attempts in a row that a person must search the provider.
-    /// The customer may have paid each of them, so no attempt begins before that person's answer.
+    /// Whether look-ups have ended so many attempts in a row that a person must search the
+    /// provider. The customer may have paid each of them, so no attempt begins before that person's
+    /// answer.
     pub(crate) fn asks_about_look_up(&self) -> bool {
         self.extension.lost_attempts >= Some(LOST_ATTEMPTS_MAX) && rule!(LostAttemptsAreLimited)
     }

@@ -12,6 +12,11 @@ use billing_types::{AuditRecord, ChainHash, InvoiceId};
 use crate::reply::ArchivedAudit;
 use crate::table::hash_bytes;
 
+// Sixteen bits per record: about one chunk in seventy is read in vain.
+const FILTER_WORDS: usize = AUDIT_CHUNK_RECORDS / 4;
+// The usual size of a chunk with records of leases.
+const PACKED_BYTES: usize = AUDIT_CHUNK_RECORDS * 80;
+
 /// The kept records, oldest first, in chunks that snapshots share.
 #[derive(Clone, Default)]
 pub(crate) struct AuditLog {
@@ -35,84 +40,6 @@ struct AuditChunk {
     hashes: Vec<ChainHash>,
     /// The Bloom filter: two bits per invoice.
     filter: Box<[u64; FILTER_WORDS]>,
-}
-
-// Sixteen bits per record: about one chunk in seventy is read in vain.
-const FILTER_WORDS: usize = AUDIT_CHUNK_RECORDS / 4;
-// The usual size of a chunk with records of leases.
-const PACKED_BYTES: usize = AUDIT_CHUNK_RECORDS * 80;
-
-/// The two bits of an invoice in the Bloom filter: word and mask.
-fn filter_bits(invoice: &InvoiceId) -> [(usize, u64); 2] {
-    let mixed = hash_bytes(invoice.as_str().as_bytes());
-    [mixed >> 32, mixed & 0xffff_ffff].map(|half| {
-        let bit = half % (FILTER_WORDS as u64 * 64);
-        (usize::try_from(bit / 64).unwrap_or(0), 1 << (bit % 64))
-    })
-}
-
-impl AuditChunk {
-    /// Allocates slightly more than the previous chunk used, so that the buffer seldom has to grow.
-    fn after(before: Option<&AuditChunk>) -> Self {
-        let bytes = before.map_or(PACKED_BYTES, |before| before.packed.len());
-        Self {
-            packed: Vec::with_capacity(bytes + bytes / 16),
-            ends: Vec::with_capacity(AUDIT_CHUNK_RECORDS),
-            hashes: Vec::with_capacity(AUDIT_CHUNK_RECORDS),
-            filter: Box::new([0; FILTER_WORDS]),
-        }
-    }
-
-    fn len(&self) -> usize {
-        self.ends.len()
-    }
-
-    /// Appends a record and returns its hash.
-    fn push(&mut self, index: u64, facts: &RecordFields<'_>, previous: &ChainHash) -> ChainHash {
-        if let Some(invoice) = facts.invoice {
-            for (word, bit) in filter_bits(invoice) {
-                self.filter[word] |= bit;
-            }
-        }
-        // Hashing one contiguous slice costs a ninth less than hashing three. Afterwards only the
-        // fields stay.
-        let start = self.packed.len();
-        self.packed.extend_from_slice(previous);
-        // Fails only for a sequence of unknown length, which no record has.
-        postcard::to_extend(&index, &mut self.packed).expect("an index is packed into memory");
-        let facts_at = self.packed.len();
-        postcard::to_extend(facts, &mut self.packed).expect("a record is packed into memory");
-        let hash = hash_of(&self.packed[start..]);
-        self.packed.copy_within(facts_at.., start);
-        self.packed.truncate(self.packed.len() - (facts_at - start));
-        self.ends
-            .push(u32::try_from(self.packed.len()).expect("a chunk holds a few MB at most"));
-        self.hashes.push(hash);
-        if self.len() == AUDIT_CHUNK_RECORDS {
-            self.packed.shrink_to_fit();
-        }
-        hash
-    }
-
-    /// The record at this position. `first`: the index of the chunk's first record.
-    fn get(&self, nth: usize, first: u64) -> Option<AuditRecord> {
-        let end = *self.ends.get(nth)? as usize;
-        let start = nth.checked_sub(1).map_or(0, |before| self.ends[before]) as usize;
-        // Only `push` writes these bytes.
-        let fields =
-            postcard::from_bytes(&self.packed[start..end]).expect("a packed record is unpacked");
-        Some(AuditRecord {
-            index: first + nth as u64,
-            hash: self.hashes[nth],
-            ..fields
-        })
-    }
-
-    fn may_hold(&self, invoice: &InvoiceId) -> bool {
-        filter_bits(invoice)
-            .into_iter()
-            .all(|(word, bit)| self.filter[word] & bit != 0)
-    }
 }
 
 impl AuditLog {
@@ -142,7 +69,6 @@ impl AuditLog {
         self.anchor
     }
 
-    /// Returns the number of records in memory.
     pub fn len(&self) -> usize {
         self.kept
     }
@@ -258,6 +184,70 @@ impl AuditLog {
     }
 }
 
+impl AuditChunk {
+    /// Allocates slightly more than the previous chunk used, so that the buffer seldom has to grow.
+    fn after(before: Option<&AuditChunk>) -> Self {
+        let bytes = before.map_or(PACKED_BYTES, |before| before.packed.len());
+        Self {
+            packed: Vec::with_capacity(bytes + bytes / 16),
+            ends: Vec::with_capacity(AUDIT_CHUNK_RECORDS),
+            hashes: Vec::with_capacity(AUDIT_CHUNK_RECORDS),
+            filter: Box::new([0; FILTER_WORDS]),
+        }
+    }
+
+    fn len(&self) -> usize {
+        self.ends.len()
+    }
+
+    /// Appends a record and returns its hash.
+    fn push(&mut self, index: u64, facts: &RecordFields<'_>, previous: &ChainHash) -> ChainHash {
+        if let Some(invoice) = facts.invoice {
+            for (word, bit) in filter_bits(invoice) {
+                self.filter[word] |= bit;
+            }
+        }
+        // Hashing one contiguous slice costs a ninth less than hashing three. Afterwards only the
+        // fields stay.
+        let start = self.packed.len();
+        self.packed.extend_from_slice(previous);
+        // Fails only for a sequence of unknown length, which no record has.
+        postcard::to_extend(&index, &mut self.packed).expect("an index is packed into memory");
+        let facts_at = self.packed.len();
+        postcard::to_extend(facts, &mut self.packed).expect("a record is packed into memory");
+        let hash = hash_of(&self.packed[start..]);
+        self.packed.copy_within(facts_at.., start);
+        self.packed.truncate(self.packed.len() - (facts_at - start));
+        self.ends
+            .push(u32::try_from(self.packed.len()).expect("a chunk holds a few MB at most"));
+        self.hashes.push(hash);
+        if self.len() == AUDIT_CHUNK_RECORDS {
+            self.packed.shrink_to_fit();
+        }
+        hash
+    }
+
+    /// The record at this position. `first`: the index of the chunk's first record.
+    fn get(&self, nth: usize, first: u64) -> Option<AuditRecord> {
+        let end = *self.ends.get(nth)? as usize;
+        let start = nth.checked_sub(1).map_or(0, |before| self.ends[before]) as usize;
+        // Only `push` writes these bytes.
+        let fields =
+            postcard::from_bytes(&self.packed[start..end]).expect("a packed record is unpacked");
+        Some(AuditRecord {
+            index: first + nth as u64,
+            hash: self.hashes[nth],
+            ..fields
+        })
+    }
+
+    fn may_hold(&self, invoice: &InvoiceId) -> bool {
+        filter_bits(invoice)
+            .into_iter()
+            .all(|(word, bit)| self.filter[word] & bit != 0)
+    }
+}
+
 impl ArchivedAudit {
     /// Whether a chunk of archived records may have some of this invoice. `filter` is the chunk's
     /// Bloom filter, [`ArchivedAudit::filter`].
@@ -294,4 +284,13 @@ impl ArchivedAudit {
         log.push_packed(packed).ok()?;
         Some((*anchor, log.from(first).collect()))
     }
+}
+
+/// The two bits of an invoice in the Bloom filter: word and mask.
+fn filter_bits(invoice: &InvoiceId) -> [(usize, u64); 2] {
+    let mixed = hash_bytes(invoice.as_str().as_bytes());
+    [mixed >> 32, mixed & 0xffff_ffff].map(|half| {
+        let bit = half % (FILTER_WORDS as u64 * 64);
+        (usize::try_from(bit / 64).unwrap_or(0), 1 << (bit % 64))
+    })
 }

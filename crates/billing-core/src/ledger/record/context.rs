@@ -1,5 +1,5 @@
-//! All that a rule has besides its invoice: the clocks, the settings, the release, the sessions and the
-//! audit log. It has no invoices, so a rule cannot reach another one.
+//! All that a rule has besides its invoice: the clocks, the settings, the release, the sessions and
+//! the audit log. It has no invoices, so a rule cannot reach another one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,6 +70,89 @@ pub(crate) struct Effects {
 /// The invoice of an event, and the entry that the event names.
 pub(crate) type ToldChange = (InvoiceId, Option<Reference>);
 
+/// What the current `Command::Act` adds to the rule that it runs.
+#[derive(Clone, Default)]
+pub(crate) struct ActContext {
+    pub confirmed: bool,
+    /// The date of an entry that names none.
+    pub at: Option<WallTime>,
+    pub day: Option<Day>,
+    pub even_if_paid: bool,
+    /// The act names the version that its operator has seen, so it is no late copy.
+    pub has_version: bool,
+    /// The cancellation may be a late copy of one that a person has lifted.
+    pub may_be_repeat: bool,
+}
+
+/// The clocks, counters and switches of the ledger as a whole.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Scalars {
+    pub ledger_id: Option<LedgerId>,
+    pub now: ClusterTime,
+    pub wall: WallTime,
+    /// From the newest stamp; see `Stamp::wall_jumped_ms`.
+    pub wall_jumped_ms: i64,
+    /// The newest fencing token in the cluster.
+    pub token_last: FencingToken,
+    /// Counts submitted invoices. Claims use the number to break ties.
+    pub sequence_last: u64,
+    /// Counts waiting requests. Their numbers order each invoice's queue.
+    pub ticket_last: u64,
+    /// False after a restore, or a bootstrap that may follow earlier charges, until an operator
+    /// allows charges.
+    pub charges_allowed: bool,
+    /// No lease is granted before this time.
+    pub grants_from: ClusterTime,
+    /// An attempt that opens before this time may get an idempotency key that was used before a
+    /// restore, and that the provider may still know.
+    pub old_keys_until: ClusterTime,
+    /// Counts the unexpected charges, each of which has put its invoice into REVIEW.
+    pub charge_alarms: u64,
+    /// Counts the calls of `Ledger::apply`.
+    pub applies: u64,
+}
+
+/// Bounds and back-offs. Part of the replicated state, so they are equal on every replica and
+/// stored in snapshots. Tests use smaller ones.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Config {
+    /// The longest TTL that is granted. Chosen at the bootstrap and never changed: a restored
+    /// ledger grants no lease until every lease that was granted since the backup has ended.
+    pub ttl_max: TtlMs,
+    pub answers_kept_max: usize,
+    pub leases_per_session_max: usize,
+    pub waiters_per_invoice_max: usize,
+    pub waiters_per_session_max: usize,
+    pub sessions_open_max: usize,
+    pub sessions_ended_max: usize,
+    pub audit_records_max: usize,
+    pub retries_max: u32,
+    pub retry_backoff_ms_min: u64,
+    pub retry_backoff_ms_max: u64,
+    pub doubt_backoff_ms_min: u64,
+    pub doubt_backoff_ms_max: u64,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            ttl_max: TtlMs::MAX,
+            answers_kept_max: ANSWERS_KEPT_MAX,
+            leases_per_session_max: LEASES_PER_SESSION_MAX,
+            waiters_per_invoice_max: WAITERS_PER_INVOICE_MAX,
+            waiters_per_session_max: WAITERS_PER_SESSION_MAX,
+            sessions_open_max: SESSIONS_OPEN_MAX,
+            sessions_ended_max: SESSIONS_ENDED_MAX,
+            audit_records_max: AUDIT_RECORDS_MAX,
+            retries_max: RETRIES_MAX,
+            retry_backoff_ms_min: RETRY_BACKOFF_MS_MIN,
+            retry_backoff_ms_max: RETRY_BACKOFF_MS_MAX,
+            doubt_backoff_ms_min: DOUBT_BACKOFF_MS_MIN,
+            doubt_backoff_ms_max: DOUBT_BACKOFF_MS_MAX,
+        }
+    }
+}
+
 impl Context {
     pub(crate) fn new(config: Config) -> Self {
         Self {
@@ -121,96 +204,10 @@ impl Context {
         }
     }
 
-    /// Whether the release in use has this feature.
     pub(crate) fn has(&self, addition: Addition) -> bool {
         self.release >= addition.release()
     }
-}
 
-/// Bounds and back-offs. Part of the replicated state, so they are equal on every replica and
-/// stored in snapshots. Tests use smaller ones.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Config {
-    /// The longest TTL that is granted. Chosen at the bootstrap and never changed: a restored
-    /// ledger grants no lease until every lease that was granted since the backup has ended.
-    pub ttl_max: TtlMs,
-    pub answers_kept_max: usize,
-    pub leases_per_session_max: usize,
-    pub waiters_per_invoice_max: usize,
-    pub waiters_per_session_max: usize,
-    pub sessions_open_max: usize,
-    pub sessions_ended_max: usize,
-    pub audit_records_max: usize,
-    pub retries_max: u32,
-    pub retry_backoff_ms_min: u64,
-    pub retry_backoff_ms_max: u64,
-    pub doubt_backoff_ms_min: u64,
-    pub doubt_backoff_ms_max: u64,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Self {
-            ttl_max: TtlMs::MAX,
-            answers_kept_max: ANSWERS_KEPT_MAX,
-            leases_per_session_max: LEASES_PER_SESSION_MAX,
-            waiters_per_invoice_max: WAITERS_PER_INVOICE_MAX,
-            waiters_per_session_max: WAITERS_PER_SESSION_MAX,
-            sessions_open_max: SESSIONS_OPEN_MAX,
-            sessions_ended_max: SESSIONS_ENDED_MAX,
-            audit_records_max: AUDIT_RECORDS_MAX,
-            retries_max: RETRIES_MAX,
-            retry_backoff_ms_min: RETRY_BACKOFF_MS_MIN,
-            retry_backoff_ms_max: RETRY_BACKOFF_MS_MAX,
-            doubt_backoff_ms_min: DOUBT_BACKOFF_MS_MIN,
-            doubt_backoff_ms_max: DOUBT_BACKOFF_MS_MAX,
-        }
-    }
-}
-
-/// The clocks, counters and switches of the ledger as a whole.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Scalars {
-    pub ledger_id: Option<LedgerId>,
-    pub now: ClusterTime,
-    pub wall: WallTime,
-    /// From the newest stamp; see [`Stamp::wall_jumped_ms`].
-    pub wall_jumped_ms: i64,
-    /// The newest fencing token in the cluster.
-    pub token_last: FencingToken,
-    /// Counts submitted invoices. Claims use the number to break ties.
-    pub sequence_last: u64,
-    /// Counts waiting requests. Their numbers order each invoice's queue.
-    pub ticket_last: u64,
-    /// False after a restore, or a bootstrap that may follow earlier charges, until an operator
-    /// allows charges.
-    pub charges_allowed: bool,
-    /// No lease is granted before this time.
-    pub grants_from: ClusterTime,
-    /// An attempt that opens before this time may get an idempotency key that was used before a
-    /// restore, and that the provider may still know.
-    pub old_keys_until: ClusterTime,
-    /// Counts the unexpected charges, each of which has put its invoice into REVIEW.
-    pub charge_alarms: u64,
-    /// Counts the calls of [`Ledger::apply`].
-    pub applies: u64,
-}
-
-/// What the current [`Command::Act`] adds to the rule that it runs.
-#[derive(Clone, Default)]
-pub(crate) struct ActContext {
-    pub confirmed: bool,
-    /// The date of an entry that names none.
-    pub at: Option<WallTime>,
-    pub day: Option<Day>,
-    pub even_if_paid: bool,
-    /// The act names the version that its operator has seen, so it is no late copy.
-    pub has_version: bool,
-    /// The cancellation may be a late copy of one that a person has lifted.
-    pub may_be_repeat: bool,
-}
-
-impl Context {
     /// Appends an audit record about an invoice, and about no lease or attempt of it.
     pub(crate) fn audit_invoice(&mut self, id: &InvoiceId, what: AuditEvent) {
         self.append_audit(what, Some(id), FencingToken::NONE, None);
@@ -267,7 +264,7 @@ impl Context {
         }
     }
 
-    /// Returns the earliest wall time that may be right. It differs from [`Ledger::wall_latest`]
+    /// Returns the earliest wall time that may be right. It differs from [`Self::wall_latest`]
     /// only after the leader's clock has jumped, or while the nodes disagree. It decides whether
     /// something is due, and every new deadline counts from it.
     pub(crate) fn wall_earliest(&self) -> WallTime {

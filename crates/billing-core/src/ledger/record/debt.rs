@@ -23,7 +23,7 @@ impl Invoice {
         }
     }
 
-    /// Whether it has a debt that is neither PAID nor CANCELLED.
+    /// Whether the invoice has a debt that is neither PAID nor CANCELLED.
     pub(crate) fn is_open_debt(&self) -> bool {
         self.submission.is_some() && !self.is_settled()
     }
@@ -71,19 +71,7 @@ impl Invoice {
             }
         }
     }
-}
 
-impl InvoiceHandle {
-    /// Makes `owner` the owner of a stated debt.
-    pub(crate) fn adopt(&mut self, owner: Owner) {
-        let stated = self.stated().map(|stated| Stated { owner, ..stated });
-        if self.extension.stated != stated {
-            self.change().extension.stated = stated;
-        }
-    }
-}
-
-impl Invoice {
     /// Returns the owner and the revision of the debt, or None if it was never submitted.
     pub(crate) fn stated(&self) -> Option<Stated> {
         let inferred = || self.submission.as_ref().map(|_| self.stated_by_release_3());
@@ -101,7 +89,6 @@ impl Invoice {
         self.extension.order.is_none() && self.owner() == Some(Owner::Api)
     }
 
-    /// Whether the invoice is PAID or CANCELLED.
     pub(crate) fn is_settled(&self) -> bool {
         matches!(self.phase, Phase::Paid | Phase::Cancelled)
     }
@@ -135,9 +122,9 @@ impl Invoice {
         self.unresolved_attempt().is_some() || self.has_pending_payment()
     }
 
-    /// Returns the recorded debt with the total of the highest version, if that differs and counts. Under
-    /// another customer, it counts only while the invoice is cancelled, because the ledger then does
-    /// not ask about that version.
+    /// Returns the recorded debt with the total of the highest version, if that differs and counts.
+    /// Under another customer, it counts only while the invoice is cancelled, because the ledger
+    /// then does not ask about that version.
     pub(crate) fn next_total(&self) -> Option<SubmitInvoice> {
         let next = self.next_debt()?;
         let recorded = self.submission.as_ref()?;
@@ -159,6 +146,14 @@ impl Invoice {
 }
 
 impl InvoiceHandle {
+    /// Makes `owner` the owner of a stated debt.
+    pub(crate) fn adopt(&mut self, owner: Owner) {
+        let stated = self.stated().map(|stated| Stated { owner, ..stated });
+        if self.extension.stated != stated {
+            self.change().extension.stated = stated;
+        }
+    }
+
     /// Notes that the recorded debt is that of the highest version.
     pub(crate) fn end_next_debt(&mut self) {
         if let Some(version) = &mut self.change().extension.version {

@@ -13,6 +13,9 @@ use super::context::Context;
 use super::state::{Invoice, Phase};
 use crate::ledger::tables::{CustomerKeys, Listing};
 
+/// The reply to a submission or charge request that changes nothing.
+pub(crate) const UNCHANGED: Reply = Reply::Submitted { unchanged: true };
+
 /// A rule's access to one invoice. The record is out of the ledger's table while the rule runs, so
 /// the rule must not look it up by its id. It is public only because `Host` names it.
 pub struct InvoiceHandle {
@@ -48,7 +51,6 @@ impl InvoiceHandle {
         }
     }
 
-    /// Builds an empty record for an id that has none.
     pub(crate) fn blank(cx: &Context, id: &InvoiceId) -> Self {
         let mut invoice = Invoice::new(id.clone());
         invoice.is_new = cx.has(Addition::OneSum);
@@ -112,16 +114,10 @@ impl InvoiceHandle {
             .expect("the rule has found an unresolved attempt")
     }
 
-    /// Returns the successful reply with the invoice's current status.
     pub(crate) fn status_reply(&self) -> Result<Reply, Rejection> {
         let status = self.status();
         Ok(Reply::Status { status })
     }
-}
-
-pub(crate) fn not_found(id: &InvoiceId) -> Rejection {
-    let invoice = id.clone();
-    Rejection::NotFound { invoice }
 }
 
 impl AsRef<Slot> for InvoiceHandle {
@@ -136,5 +132,7 @@ impl AsMut<Slot> for InvoiceHandle {
     }
 }
 
-/// The reply to a submission or charge request that changes nothing.
-pub(crate) const UNCHANGED: Reply = Reply::Submitted { unchanged: true };
+pub(crate) fn not_found(id: &InvoiceId) -> Rejection {
+    let invoice = id.clone();
+    Rejection::NotFound { invoice }
+}

@@ -5,7 +5,7 @@
 //! - `debt.rs`, `attempts.rs`, `account.rs`, `payments.rs`, `order.rs`, `row.rs`, `shares.rs` and
 //!   `lane.rs` have the methods that several folders share. No other folder adds one.
 //! - `audit_log.rs` keeps the audit records, and `account_cache.rs` an account during a change.
-//! - `older/` reads the records of earlier releases.
+//! - `older/` reads the records of earlier releases, and computes their sums.
 
 mod account;
 mod account_cache;

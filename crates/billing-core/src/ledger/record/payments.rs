@@ -26,8 +26,8 @@ impl Invoice {
         })
     }
 
-    /// Returns the entry of the payment that has this further id: a later report has named a payment
-    /// with a derived id, or a person has joined two ids.
+    /// Returns the entry of the payment that has this further id: a later report has named a
+    /// payment with a derived id, or a person has joined two ids.
     pub(crate) fn recorded_id_of(&self, named: &Reference) -> Option<&Reference> {
         let mut aliases = self
             .attempts()
@@ -63,7 +63,8 @@ impl Invoice {
         rule!(JoinedIdsAreOnePayment).then_some(kept)
     }
 
-    /// Returns the id under which the ledger follows this payment: its own, unless it is a second one.
+    /// Returns the id under which the ledger follows this payment: its own, unless it is a second
+    /// one.
     pub(crate) fn first_id_of<'a>(&'a self, id: &'a Reference) -> &'a Reference {
         self.joined_to(id)
             .map_or(id, |kept| self.provider_id_of(kept))
@@ -78,7 +79,6 @@ impl Invoice {
         payments.find(|payment| payment.id == *id)
     }
 
-    /// Returns the payments that are pending.
     pub(crate) fn pending_payments(&self) -> impl Iterator<Item = (&TrackedPayment, &Pending)> {
         let payments = self.tracked_payments().iter();
         payments.filter_map(|payment| Some((payment, payment.pending.as_ref()?)))

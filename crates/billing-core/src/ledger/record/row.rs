@@ -1,5 +1,5 @@
-//! What the readings of an invoice's row add to its account: a rise, a missing total, or two books that
-//! differ. Changes nothing.
+//! What the readings of an invoice's row add to its account: a rise, a missing total, or two books
+//! that differ. Changes nothing.
 
 use billing_account::{Account, standing_facts};
 use billing_types::books::Books;
@@ -16,58 +16,6 @@ struct Asked<'a> {
     position: usize,
     /// The payments that the row has listed with it.
     listed: &'a [Reference],
-}
-
-/// Returns the highest amount of the row, and of equal ones the newest. An accepted rise replaces
-/// all earlier amounts. None: the debt is not stated.
-///
-/// For example, 80 are paid, and a fee of 5 is accepted. The amount is then 5, and the payment is
-/// an earlier entry.
-pub(crate) fn highest_accepted(journal: &[Fact]) -> Option<AcceptedAmount> {
-    let mut debt = None;
-    let mut highest: Option<Asked<'_>> = None;
-    for (position, fact) in standing_facts(journal, |_| true) {
-        let (amount, listed) = match &fact.kind {
-            FactKind::Debt { amount } => {
-                debt = Some(*amount);
-                (debt, &[][..])
-            }
-            FactKind::RowReported(row) | FactKind::RowAssumed(row) if row.closed_by.is_none() => {
-                (row.open.or(debt), &row.counted[..])
-            }
-            FactKind::RiseAccepted(rise) => {
-                highest = None;
-                (Some(rise.open), &rise.counted[..])
-            }
-            _ => continue,
-        };
-        if let Some(amount) = amount
-            && highest.as_ref().is_none_or(|known| known.amount <= amount)
-        {
-            highest = Some(Asked {
-                amount,
-                position,
-                listed,
-            });
-        }
-    }
-    let highest = highest?;
-    let asked_at = journal[highest.position].recorded_at;
-    let earlier = |(position, fact): (usize, &Fact)| {
-        let FactKind::Entry(entry) = &fact.kind else {
-            return None;
-        };
-        let is_dated_earlier = entry.date.is_some_and(|date| Some(date.at) < asked_at);
-        // A dispute has the date of its opening, and the row hears of it only when it is lost.
-        let is_earlier = position < highest.position
-            || (entry.kind.is_money_in() && is_dated_earlier)
-            || highest.listed.contains(&entry.id);
-        is_earlier.then(|| entry.id.clone())
-    };
-    Some(AcceptedAmount::new(
-        highest.amount,
-        journal.iter().enumerate().filter_map(earlier).collect(),
-    ))
 }
 
 impl Invoice {
@@ -107,8 +55,8 @@ impl Invoice {
     }
 
     /// Whether the row asks for another amount than is due. A debt that is given up and a rise are
-    /// no difference, and a person's total overrides it. While an attempt is unresolved the row may ask
-    /// for more, because a worker books money only after that.
+    /// no difference, and a person's total overrides it. While an attempt is unresolved the row may
+    /// ask for more, because a worker books money only after that.
     pub(crate) fn books_differ(&self, account: &Account) -> bool {
         let is_compared = account.book.total.is_some()
             && account.book.cancellation.is_none()
@@ -123,8 +71,9 @@ impl Invoice {
             })
     }
 
-    /// Whether the invoice is paid, and each book has got money since a person's total that the other
-    /// lacks. For example, a transfer "4711" has closed the row, and a debit has paid the invoice.
+    /// Whether the invoice is paid, and each book has got money since a person's total that the
+    /// other lacks. For example, a transfer "4711" has closed the row, and a debit has paid the
+    /// invoice.
     pub(super) fn may_be_paid_in_both_books(&self, account: &Account) -> bool {
         let book = &account.book;
         let is_new_line = |id| book.line(id).is_none() && !book.total_lists(id);
@@ -163,8 +112,8 @@ impl Invoice {
             && self.books().is_some_and(has_same_total)
     }
 
-    /// Returns the total that the newest reading gives. None: it gives none, or a person's stands. A
-    /// reading without sums can only void the row, or bring it back.
+    /// Returns the total that the newest reading gives. None: it gives none, or a person's stands.
+    /// A reading without sums can only void the row, or bring it back.
     pub(crate) fn total_of_reading(&self, account: &Account) -> Option<RowTotal> {
         let reading = &self.books()?.reading;
         if self.is_reading_answered(account) {
@@ -219,26 +168,7 @@ impl Invoice {
             counted: Vec::new(),
         })
     }
-}
 
-/// Whether a row without sums may have fallen by other money than the ledger has recorded since a
-/// person's total. For example, it has taken a transfer of 30, and the ledger a payment of 30.
-fn may_agree_by_chance(reading: &RowReading, account: &Account) -> bool {
-    let stated_at = account
-        .book
-        .total
-        .as_ref()
-        .filter(|total| total.stated.is_by_person)
-        .map(|total| total.position);
-    reading.sums.is_none()
-        && account.book.payments().any(|line| {
-            line.is_from_outside()
-                && Some(line.position) > stated_at
-                && !reading.listed.contains(line.id())
-        })
-}
-
-impl Invoice {
     /// Returns the last open amount of the invoice's row, or None if it has no row.
     pub(crate) fn row_open(&self) -> Option<AmountMinor> {
         let submitted = self.stated_amount();
@@ -266,4 +196,73 @@ impl Invoice {
         let row = self.extension.row.as_ref();
         self.row_open() == Some(rise.open) && row.is_some_and(|row| row.counted == rise.counted)
     }
+}
+
+/// Returns the highest amount of the row, and of equal ones the newest. An accepted rise replaces
+/// all earlier amounts. None: the debt is not stated.
+///
+/// For example, 80 are paid, and a fee of 5 is accepted. The amount is then 5, and the payment is
+/// an earlier entry.
+pub(crate) fn highest_accepted(journal: &[Fact]) -> Option<AcceptedAmount> {
+    let mut debt = None;
+    let mut highest: Option<Asked<'_>> = None;
+    for (position, fact) in standing_facts(journal, |_| true) {
+        let (amount, listed) = match &fact.kind {
+            FactKind::Debt { amount } => {
+                debt = Some(*amount);
+                (debt, &[][..])
+            }
+            FactKind::RowReported(row) | FactKind::RowAssumed(row) if row.closed_by.is_none() => {
+                (row.open.or(debt), &row.counted[..])
+            }
+            FactKind::RiseAccepted(rise) => {
+                highest = None;
+                (Some(rise.open), &rise.counted[..])
+            }
+            _ => continue,
+        };
+        if let Some(amount) = amount
+            && highest.as_ref().is_none_or(|known| known.amount <= amount)
+        {
+            highest = Some(Asked {
+                amount,
+                position,
+                listed,
+            });
+        }
+    }
+    let highest = highest?;
+    let asked_at = journal[highest.position].recorded_at;
+    let earlier = |(position, fact): (usize, &Fact)| {
+        let FactKind::Entry(entry) = &fact.kind else {
+            return None;
+        };
+        let is_dated_earlier = entry.date.is_some_and(|date| Some(date.at) < asked_at);
+        // A dispute has the date of its opening, and the row hears of it only when it is lost.
+        let is_earlier = position < highest.position
+            || (entry.kind.is_money_in() && is_dated_earlier)
+            || highest.listed.contains(&entry.id);
+        is_earlier.then(|| entry.id.clone())
+    };
+    Some(AcceptedAmount::new(
+        highest.amount,
+        journal.iter().enumerate().filter_map(earlier).collect(),
+    ))
+}
+
+/// Whether a row without sums may have fallen by other money than the ledger has recorded since a
+/// person's total. For example, it has taken a transfer of 30, and the ledger a payment of 30.
+fn may_agree_by_chance(reading: &RowReading, account: &Account) -> bool {
+    let stated_at = account
+        .book
+        .total
+        .as_ref()
+        .filter(|total| total.stated.is_by_person)
+        .map(|total| total.position);
+    reading.sums.is_none()
+        && account.book.payments().any(|line| {
+            line.is_from_outside()
+                && Some(line.position) > stated_at
+                && !reading.listed.contains(line.id())
+        })
 }

@@ -1,5 +1,5 @@
-//! The records of the ledger, and everything that follows from one record alone, such as its status
-//! or its next deadline. Fields marked "derived" are not stored; they are computed from the others.
+//! The record of an invoice, and what follows from it alone, such as its status or its digest.
+//! Fields marked "derived" are not stored; they are computed from the others.
 //!
 //! The stored fields are frozen. New ones go into `extension.rs` of `billing-types`.
 
@@ -145,15 +145,6 @@ pub(crate) struct Charge {
     pub currency: Option<Currency>,
 }
 
-/// Identifies a reported outcome, so that the ledger recognizes a retry of the report.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct LastSettlement {
-    pub token: FencingToken,
-    pub number: AttemptNumber,
-    /// The digest of the outcome.
-    pub outcome: u128,
-}
-
 impl Charge {
     /// Whether the reported amount and currency match the invoice. A report may leave them out.
     pub fn pays(&self, submission: &Submission) -> bool {
@@ -172,6 +163,15 @@ impl Charge {
             currency: charged.currency,
         }
     }
+}
+
+/// Identifies a reported outcome, so that the ledger recognizes a retry of the report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LastSettlement {
+    pub token: FencingToken,
+    pub number: AttemptNumber,
+    /// The digest of the outcome.
+    pub outcome: u128,
 }
 
 /// The order of claims: earlier due date, then higher priority, then earlier submission.
@@ -306,7 +306,6 @@ impl Invoice {
         })
     }
 
-    /// Whether a client holds the lease.
     pub(crate) fn is_leased(&self) -> bool {
         self.slot.lease().is_some()
     }
@@ -398,8 +397,8 @@ impl Invoice {
             && self.extension.awaited.is_none()
     }
 
-    /// Whether the record can be removed: it has no debt, money, news, lease or waiter, and never had
-    /// an attempt.
+    /// Whether the record can be removed: it has no debt, money, news, lease or waiter, and never
+    /// had an attempt.
     pub(crate) fn is_unneeded(&self) -> bool {
         self.is_vacant() && !self.has_memory()
     }

@@ -1,8 +1,8 @@
 //! The rules of releases 1 to 4, where they differ from today's. Nodes replay old log entries with
 //! them. Never change their effect.
 //!
-//! A command that these rules do not name falls back on today's rule. Where an earlier release lacks
-//! one step in the middle of such a rule, that step is an [`Addition`](crate::Addition).
+//! A command that these rules do not name falls back on today's rule. Where an earlier release
+//! lacks one step in the middle of such a rule, that step is an [`Addition`](crate::Addition).
 //! `upgrade.rs` converts the invoices in memory when a log reaches release 5 or 8.
 
 mod release_2;

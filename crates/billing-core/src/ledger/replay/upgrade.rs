@@ -1,5 +1,5 @@
-//! Converts the invoices in memory whose sums an upgrade can change. Any other one, also in the archive,
-//! converts when its money next changes.
+//! Converts the invoices in memory whose sums an upgrade can change. Any other one, also in the
+//! archive, converts when its money next changes.
 
 use billing_types::InvoiceId;
 

@@ -1,5 +1,5 @@
-//! Finds the invoices that one payment may be meant for. The part that goes to another invoice is a
-//! *share*, and `splits.rs` moves it.
+//! Records money, and finds the invoices that one payment may be meant for. The part that goes to
+//! another invoice is a *share*, and `splits.rs` moves it.
 //!
 //! The ledger puts the invoices that a payment could be meant for into REVIEW, and only an operator
 //! splits the payment. An *offer* is such a payment, as its own invoice stores it. A *question* is
@@ -263,23 +263,7 @@ impl Ledger {
         });
         true
     }
-}
 
-/// Ends the invoice's wait for the split of this payment. An invoice that is still open goes on
-/// as before the review.
-pub(super) fn end_split_review(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    payment: &RecordedPayment,
-) {
-    if invoice.awaits_split(payment) {
-        change_money(cx, invoice, MoneyChangeCause::WaitEnded, |_, invoice| {
-            stop_awaiting(invoice.change(), payment);
-        });
-    }
-}
-
-impl Ledger {
     /// Ends the reviews for a payment that has nothing left to split, or that no other invoice
     /// waits for. For example, its excess of 50 was refunded, kept or given away.
     fn end_idle_questions(&mut self, payment: &RecordedPayment, lists_others: bool) {
@@ -306,35 +290,7 @@ impl Ledger {
                 .change_sharing(|sharing| sharing.offered.retain(is_needed));
         });
     }
-}
 
-/// Whether this invoice's payment `id` has listed `other` while that was open.
-fn payment_lists(invoice: &Invoice, id: &Reference, other: &InvoiceId) -> bool {
-    let offer = invoice.offers().find(|offer| offer.id == *id);
-    offer.is_some_and(|offer| offer.listed.iter().flatten().any(|listed| listed == other))
-}
-
-/// Returns how much of this payment was not refunded, disputed or given to another invoice.
-fn left_of(invoice: &Invoice, id: &Reference) -> u64 {
-    invoice
-        .account()
-        .book
-        .line(id)
-        .map_or(0, |line| line.left())
-}
-
-/// Whether some of this payment is left, or an operator may still say that it counts.
-fn may_have_some_of(invoice: &Invoice, id: &Reference) -> bool {
-    let account = invoice.account();
-    let line = account.book.line(id);
-    line.is_some_and(|line| line.left() > 0 || line.is_payer_asked)
-}
-
-pub(super) fn stop_awaiting(invoice: &mut Invoice, payment: &RecordedPayment) {
-    invoice.change_sharing(|sharing| sharing.questions.retain(|question| question != payment));
-}
-
-impl Ledger {
     /// Records a payment with its customer. For an id without a debt it waits, and the statement of
     /// the debt decides. Also compares a payment that an earlier report has left without a
     /// customer.
@@ -367,6 +323,46 @@ impl Ledger {
         self.record_money(&money)?;
         self.on_invoice(id, report, note_customer)
     }
+}
+
+/// Ends the invoice's wait for the split of this payment. An invoice that is still open goes on
+/// as before the review.
+pub(super) fn end_split_review(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    payment: &RecordedPayment,
+) {
+    if invoice.awaits_split(payment) {
+        change_money(cx, invoice, MoneyChangeCause::WaitEnded, |_, invoice| {
+            stop_awaiting(invoice.change(), payment);
+        });
+    }
+}
+
+/// Whether this invoice's payment `id` has listed `other` while that was open.
+fn payment_lists(invoice: &Invoice, id: &Reference, other: &InvoiceId) -> bool {
+    let offer = invoice.offers().find(|offer| offer.id == *id);
+    offer.is_some_and(|offer| offer.listed.iter().flatten().any(|listed| listed == other))
+}
+
+/// Returns how much of this payment was not refunded, disputed or given to another invoice.
+fn left_of(invoice: &Invoice, id: &Reference) -> u64 {
+    invoice
+        .account()
+        .book
+        .line(id)
+        .map_or(0, |line| line.left())
+}
+
+/// Whether some of this payment is left, or an operator may still say that it counts.
+fn may_have_some_of(invoice: &Invoice, id: &Reference) -> bool {
+    let account = invoice.account();
+    let line = account.book.line(id);
+    line.is_some_and(|line| line.left() > 0 || line.is_payer_asked)
+}
+
+pub(super) fn stop_awaiting(invoice: &mut Invoice, payment: &RecordedPayment) {
+    invoice.change_sharing(|sharing| sharing.questions.retain(|question| question != payment));
 }
 
 /// Returns the invoices that have ever had a share of this payment, the earliest first.

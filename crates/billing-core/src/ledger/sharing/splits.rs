@@ -19,6 +19,16 @@ use crate::ledger::money::{
 };
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, RecordedPayment};
 
+/// What another invoice should have of a payment.
+#[derive(Clone, Copy)]
+struct WantedShare<'a> {
+    holder: &'a Account,
+    payment: &'a Line,
+    amount: u64,
+    /// The part of `amount` that banks have taken back.
+    lost: u64,
+}
+
 impl Ledger {
     /// Says how much of a payment is for another invoice, and ends that invoice's wait for the
     /// split. For example, 50 of a payment of 130 go to the other invoice.
@@ -249,6 +259,60 @@ impl Ledger {
             });
         }
     }
+
+    /// After an undo or a correction, asks again about the invoices that this payment may be meant
+    /// for, unless an operator's answer stands.
+    pub(super) fn review_split_again(&mut self, payment: &RecordedPayment) {
+        let (holder, id) = payment;
+        let Some(account) = self.invoice(holder).map(Invoice::account) else {
+            return;
+        };
+        self.cx.effects.money_in.push(payment.clone());
+        let listed = self
+            .offer(holder, id)
+            .and_then(|offer| offer.listed.clone());
+        let is_left = account.book.line(id).is_some_and(|line| line.left() > 0);
+        for other in listed.iter().flatten().filter(|_| is_left) {
+            if account.book.share(id, other).is_none() && self.review_for_split(other, payment) {
+                self.review_for_split(holder, payment);
+            }
+        }
+    }
+}
+
+impl WantedShare<'_> {
+    /// Returns the fact that lets a share count as if it had never left, after an operator's undo.
+    /// A payment that was typed again counts from then on, and so does its share.
+    fn undo_of_removal(&self, share: &Line, cause: MoneyChangeCause) -> Option<FactKind> {
+        let is_undo = cause == MoneyChangeCause::Correction
+            && self.payment.counts_since == self.payment.position;
+        let removal = share
+            .void
+            .filter(|void| matches!(void.reason, VoidReason::Struck | VoidReason::Undone))?;
+        (is_undo && self.amount > 0).then_some(FactKind::Undone {
+            position: removal.position as u32,
+        })
+    }
+
+    /// Returns the fact that gives the share its amount and date, or None if it has them.
+    fn change_of_amount(&self, share: &Line, cause: MoneyChangeCause) -> Option<FactKind> {
+        let entry = share.id().clone();
+        let date = self.payment.posting.date;
+        match AmountMinor::new(self.amount) {
+            Ok(amount) => {
+                let is_right =
+                    share.counts && share.amount == self.amount && share.posting.date == date;
+                (!is_right).then_some(FactKind::Corrected {
+                    entry,
+                    amount,
+                    date,
+                })
+            }
+            Err(_) if !share.counts => None,
+            Err(_) if cause == MoneyChangeCause::Correction => Some(FactKind::Retracted { entry }),
+            Err(_) => Some(FactKind::Struck { entry }),
+        }
+    }
 }
 
 fn update_share(
@@ -375,72 +439,6 @@ fn audit_share_fact(cx: &mut Context, invoice: &Invoice, fact: &FactKind) {
             audit_correction(cx, invoice, entry, *amount, None)
         }
         _ => {}
-    }
-}
-
-impl Ledger {
-    /// After an undo or a correction, asks again about the invoices that this payment may be meant
-    /// for, unless an operator's answer stands.
-    pub(super) fn review_split_again(&mut self, payment: &RecordedPayment) {
-        let (holder, id) = payment;
-        let Some(account) = self.invoice(holder).map(Invoice::account) else {
-            return;
-        };
-        self.cx.effects.money_in.push(payment.clone());
-        let listed = self
-            .offer(holder, id)
-            .and_then(|offer| offer.listed.clone());
-        let is_left = account.book.line(id).is_some_and(|line| line.left() > 0);
-        for other in listed.iter().flatten().filter(|_| is_left) {
-            if account.book.share(id, other).is_none() && self.review_for_split(other, payment) {
-                self.review_for_split(holder, payment);
-            }
-        }
-    }
-}
-
-/// What another invoice should have of a payment.
-#[derive(Clone, Copy)]
-struct WantedShare<'a> {
-    holder: &'a Account,
-    payment: &'a Line,
-    amount: u64,
-    /// The part of `amount` that banks have taken back.
-    lost: u64,
-}
-
-impl WantedShare<'_> {
-    /// Returns the fact that lets a share count as if it had never left, after an operator's undo.
-    /// A payment that was typed again counts from then on, and so does its share.
-    fn undo_of_removal(&self, share: &Line, cause: MoneyChangeCause) -> Option<FactKind> {
-        let is_undo = cause == MoneyChangeCause::Correction
-            && self.payment.counts_since == self.payment.position;
-        let removal = share
-            .void
-            .filter(|void| matches!(void.reason, VoidReason::Struck | VoidReason::Undone))?;
-        (is_undo && self.amount > 0).then_some(FactKind::Undone {
-            position: removal.position as u32,
-        })
-    }
-
-    /// Returns the fact that gives the share its amount and date, or None if it has them.
-    fn change_of_amount(&self, share: &Line, cause: MoneyChangeCause) -> Option<FactKind> {
-        let entry = share.id().clone();
-        let date = self.payment.posting.date;
-        match AmountMinor::new(self.amount) {
-            Ok(amount) => {
-                let is_right =
-                    share.counts && share.amount == self.amount && share.posting.date == date;
-                (!is_right).then_some(FactKind::Corrected {
-                    entry,
-                    amount,
-                    date,
-                })
-            }
-            Err(_) if !share.counts => None,
-            Err(_) if cause == MoneyChangeCause::Correction => Some(FactKind::Retracted { entry }),
-            Err(_) => Some(FactKind::Struck { entry }),
-        }
     }
 }
 

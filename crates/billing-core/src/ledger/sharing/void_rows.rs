@@ -1,9 +1,9 @@
 //! Asks about the money of a void row before another row of its customer is charged.
 //!
-//! Accounting programs correct a paid invoice by voiding it, and issuing a *copy* under a new number.
-//! Charging the copy would take 160 for 80. The ledger cannot tell a copy from a new debt, so each
-//! row that a worker is about to charge waits in REVIEW. One answer about the void row ends all
-//! these waits. Until then the void row keeps its status, and has no sum to refund.
+//! Accounting programs correct a paid invoice by voiding it, and issuing a *copy* under a new
+//! number. Charging the copy would take 160 for 80. The ledger cannot tell a copy from a new debt,
+//! so each row that a worker is about to charge waits in REVIEW. One answer about the void row ends
+//! all these waits. Until then the void row keeps its status, and has no sum to refund.
 
 use billing_account::Account;
 use billing_types::limits::ENTRIES_MAX;
@@ -175,28 +175,7 @@ impl Ledger {
         Bound::ChargesPerInvoice.check(other.book.lines.len() + parts.len(), ENTRIES_MAX)?;
         Ok(parts)
     }
-}
 
-/// Appends the splits of a move. They are the ledger's, so only the answer can be undone.
-fn split_off(cx: &mut Context, void: &mut InvoiceHandle, to: &InvoiceId, parts: &[MovedPart]) {
-    for (payment, amount) in parts {
-        let what = AuditEvent::PaymentSplit {
-            payment: payment.clone(),
-            to: to.clone(),
-            amount: *amount,
-        };
-        cx.audit_invoice(&void.id, what);
-        let split = FactKind::Split {
-            payment: payment.clone(),
-            to: to.clone(),
-            amount: *amount,
-        };
-        append_by_ledger(cx, void, split);
-        void.change().offer_mut(payment);
-    }
-}
-
-impl Ledger {
     /// Ends the copy's wait, and gives it its shares. The answer says that its row has not
     /// subtracted them, so no second question follows.
     fn give_parts(&mut self, void: &InvoiceId, to: &InvoiceId, parts: &[MovedPart]) {
@@ -260,6 +239,25 @@ impl Ledger {
     fn status_of(&self, id: &InvoiceId) -> Result<Reply, Rejection> {
         let status = self.known_invoice(id)?.status();
         Ok(Reply::Status { status })
+    }
+}
+
+/// Appends the splits of a move. They are the ledger's, so only the answer can be undone.
+fn split_off(cx: &mut Context, void: &mut InvoiceHandle, to: &InvoiceId, parts: &[MovedPart]) {
+    for (payment, amount) in parts {
+        let what = AuditEvent::PaymentSplit {
+            payment: payment.clone(),
+            to: to.clone(),
+            amount: *amount,
+        };
+        cx.audit_invoice(&void.id, what);
+        let split = FactKind::Split {
+            payment: payment.clone(),
+            to: to.clone(),
+            amount: *amount,
+        };
+        append_by_ledger(cx, void, split);
+        void.change().offer_mut(payment);
     }
 }
 

@@ -62,20 +62,6 @@ pub(crate) struct Totals {
 // `Totals::counts` is stored and hashed with this length. A new status needs its count elsewhere.
 const _: () = assert!(InvoiceStatus::ALL.len() == 9);
 
-fn id_bits(id: &InvoiceId) -> u128 {
-    let hash = blake3::hash(id.as_str().as_bytes());
-    let mut first = [0; 16];
-    first.copy_from_slice(&hash.as_bytes()[..16]);
-    u128::from_le_bytes(first) & !NUMBER_MASK
-}
-
-/// Mixes both halves, so that two keys with exchanged numbers have another sum.
-fn mixed(key: u128) -> u128 {
-    let high = (key >> 64) as u64;
-    let low = key as u64;
-    (u128::from(high | 1) * u128::from(low | 1)) ^ key
-}
-
 impl Archive {
     /// Returns the number of archived invoices.
     pub fn len(&self) -> usize {
@@ -187,14 +173,6 @@ impl ArchivedInvoice {
     }
 }
 
-/// Whether the command reads the invoice of this record.
-#[must_use]
-pub fn reads_record(command: &Command, archived: &ArchivedRecord) -> bool {
-    unpack(&archived.record)
-        .map(|invoice| invoice.id)
-        .is_some_and(|id| command.invoices_read().any(|read| *read == id))
-}
-
 impl Ledger {
     /// Whether the command reads an invoice that is archived, and so cannot run without its record.
     pub(crate) fn needs_record(&self, command: &Command) -> bool {
@@ -297,19 +275,7 @@ impl Ledger {
             self.archive.insert(&id, number, packed.status);
         }
     }
-}
 
-/// Moves one chunk of audit records out of memory if the log is above its configured bound, at
-/// the pace of [`EXCESS_AUDIT_CHUNK_EVERY_MS`]. `time_before` is the previous log entry's time.
-pub(crate) fn archive_excess_audit(cx: &mut Context, time_before: ClusterTime) {
-    let period = |time: ClusterTime| time.0 / EXCESS_AUDIT_CHUNK_EVERY_MS;
-    if period(cx.scalars.now) > period(time_before) && cx.has(Addition::GradualAuditArchiving) {
-        let dropped = cx.audit.drop_oldest(cx.config.audit_records_max);
-        cx.effects.archived_audit.extend(dropped);
-    }
-}
-
-impl Ledger {
     /// Returns how many records must stay in memory for now: the leased ids, and the invoices that
     /// are unfinished or cannot be archived.
     #[must_use]
@@ -356,4 +322,36 @@ impl Ledger {
     pub fn archived_number(&self, id: &InvoiceId) -> Option<u64> {
         self.archive.number(id)
     }
+}
+
+/// Moves one chunk of audit records out of memory if the log is above its configured bound, at
+/// the pace of [`EXCESS_AUDIT_CHUNK_EVERY_MS`]. `time_before` is the previous log entry's time.
+pub(crate) fn archive_excess_audit(cx: &mut Context, time_before: ClusterTime) {
+    let period = |time: ClusterTime| time.0 / EXCESS_AUDIT_CHUNK_EVERY_MS;
+    if period(cx.scalars.now) > period(time_before) && cx.has(Addition::GradualAuditArchiving) {
+        let dropped = cx.audit.drop_oldest(cx.config.audit_records_max);
+        cx.effects.archived_audit.extend(dropped);
+    }
+}
+
+/// Whether the command reads the invoice of this record.
+#[must_use]
+pub fn reads_record(command: &Command, archived: &ArchivedRecord) -> bool {
+    unpack(&archived.record)
+        .map(|invoice| invoice.id)
+        .is_some_and(|id| command.invoices_read().any(|read| *read == id))
+}
+
+fn id_bits(id: &InvoiceId) -> u128 {
+    let hash = blake3::hash(id.as_str().as_bytes());
+    let mut first = [0; 16];
+    first.copy_from_slice(&hash.as_bytes()[..16]);
+    u128::from_le_bytes(first) & !NUMBER_MASK
+}
+
+/// Mixes both halves, so that two keys with exchanged numbers have another sum.
+fn mixed(key: u128) -> u128 {
+    let high = (key >> 64) as u64;
+    let low = key as u64;
+    (u128::from(high | 1) * u128::from(low | 1)) ^ key
 }

@@ -9,6 +9,9 @@ use crate::ledger::own_charge::is_own_excess_unsure;
 use crate::ledger::record::Invoice;
 use crate::ledger::worker::guesses_excess;
 
+/// An invoice's currency, and its amounts in the order of [`Group::ALL`].
+type GroupAmounts = (Currency, [u64; Group::ALL.len()]);
+
 impl Listing {
     /// Derives the listing of an invoice.
     pub(crate) fn of(invoice: &Invoice) -> Self {
@@ -88,9 +91,6 @@ impl DayAmount {
         }
     }
 }
-
-/// An invoice's currency, and its amounts in the order of [`Group::ALL`].
-type GroupAmounts = (Currency, [u64; Group::ALL.len()]);
 
 fn groups_above_zero((currency, amounts): GroupAmounts) -> Box<[(Currency, Group, u64)]> {
     Group::ALL

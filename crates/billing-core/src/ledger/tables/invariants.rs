@@ -104,6 +104,67 @@ impl Ledger {
         );
         Ok(())
     }
+
+    /// I7: the maintained state hash equals the hash of the contents.
+    fn check_hash(&self) -> Result<(), Broken> {
+        let mut scratch = Vec::new();
+        let mut sum = 0_u128;
+        for invoice in self.invoices.values() {
+            sum = sum.wrapping_add(invoice.digest_of(&mut scratch));
+        }
+        must!(
+            self.hash_over(sum) == self.state_hash(),
+            "I7",
+            "the state hash does not match the contents"
+        );
+        let audit_max = self.cx.config.audit_records_max.max(AUDIT_RECORDS_MAX);
+        must!(
+            self.cx.audit.len() <= self.cx.audit_bound().min(audit_max) + AUDIT_CHUNK_RECORDS,
+            "I7",
+            "the audit log is longer than its bound"
+        );
+        Ok(())
+    }
+}
+
+impl Index {
+    fn check_equal(&self, wanted: &Self) -> Result<(), Broken> {
+        macro_rules! same {
+            ($index:ident, $rule:literal, $which:literal) => {
+                let found = &self.$index;
+                let wanted = &wanted.$index;
+                must!(
+                    found.len() == wanted.len() && found.iter().eq(wanted.iter()),
+                    $rule,
+                    concat!("the index ", $which, " differs from the records")
+                );
+            };
+        }
+        must!(
+            self.counts == wanted.counts,
+            "I2",
+            "the counts by status differ from the records"
+        );
+        must!(
+            self.listings.is_equal(&wanted.listings),
+            "I2",
+            "the sums or the index by customer and payment differ from the records"
+        );
+        same!(lasting, "I2", "of ids");
+        for (found, wanted) in self.by_status.iter().zip(&wanted.by_status) {
+            must!(
+                found.len() == wanted.len() && found.iter_after(None).eq(wanted.iter_after(None)),
+                "I2",
+                "the index by status differs from the records"
+            );
+        }
+        same!(due, "I2", "of due invoices");
+        same!(closing, "I2", "of objects to close");
+        same!(settled, "I8", "of settled invoices");
+        same!(in_doubt, "I2", "of invoices in doubt");
+        same!(invoice_deadlines, "I4", "of invoice deadlines");
+        Ok(())
+    }
 }
 
 fn check_invoice(ledger: &Ledger, invoice: &Invoice) -> Result<(), Broken> {
@@ -153,29 +214,6 @@ fn check_invoice(ledger: &Ledger, invoice: &Invoice) -> Result<(), Broken> {
         invoice.indexed
     );
     Ok(())
-}
-
-impl Ledger {
-    /// I7: the maintained state hash equals the hash of the contents.
-    fn check_hash(&self) -> Result<(), Broken> {
-        let mut scratch = Vec::new();
-        let mut sum = 0_u128;
-        for invoice in self.invoices.values() {
-            sum = sum.wrapping_add(invoice.digest_of(&mut scratch));
-        }
-        must!(
-            self.hash_over(sum) == self.state_hash(),
-            "I7",
-            "the state hash does not match the contents"
-        );
-        let audit_max = self.cx.config.audit_records_max.max(AUDIT_RECORDS_MAX);
-        must!(
-            self.cx.audit.len() <= self.cx.audit_bound().min(audit_max) + AUDIT_CHUNK_RECORDS,
-            "I7",
-            "the audit log is longer than its bound"
-        );
-        Ok(())
-    }
 }
 
 /// I10: the status and the open attempt agree with the balance.
@@ -246,44 +284,4 @@ fn check_order(invoice: &Invoice) -> Result<(), Broken> {
         "{id} has an order, and a row or another priority"
     );
     Ok(())
-}
-
-impl Index {
-    fn check_equal(&self, wanted: &Self) -> Result<(), Broken> {
-        macro_rules! same {
-            ($index:ident, $rule:literal, $which:literal) => {
-                let found = &self.$index;
-                let wanted = &wanted.$index;
-                must!(
-                    found.len() == wanted.len() && found.iter().eq(wanted.iter()),
-                    $rule,
-                    concat!("the index ", $which, " differs from the records")
-                );
-            };
-        }
-        must!(
-            self.counts == wanted.counts,
-            "I2",
-            "the counts by status differ from the records"
-        );
-        must!(
-            self.listings.is_equal(&wanted.listings),
-            "I2",
-            "the sums or the index by customer and payment differ from the records"
-        );
-        same!(lasting, "I2", "of ids");
-        for (found, wanted) in self.by_status.iter().zip(&wanted.by_status) {
-            must!(
-                found.len() == wanted.len() && found.iter_after(None).eq(wanted.iter_after(None)),
-                "I2",
-                "the index by status differs from the records"
-            );
-        }
-        same!(due, "I2", "of due invoices");
-        same!(closing, "I2", "of objects to close");
-        same!(settled, "I8", "of settled invoices");
-        same!(in_doubt, "I2", "of invoices in doubt");
-        same!(invoice_deadlines, "I4", "of invoice deadlines");
-        Ok(())
-    }
 }

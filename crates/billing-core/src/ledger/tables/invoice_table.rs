@@ -121,8 +121,8 @@ impl Record {
     }
 }
 
-/// Whether the table may pack it. Searches for leases, for changed records and for needs of a
-/// person skip packed invoices, so it must have none of these.
+/// Whether the table may pack the invoice. Searches for leases, for changed records and for needs
+/// of a person skip packed invoices, so it must have none of these.
 fn may_be_packed(invoice: &Invoice) -> bool {
     invoice.indexed.settled.is_some()
         && !invoice.indexed.closing
@@ -141,8 +141,8 @@ impl InvoiceTable {
         self.0.contains(id)
     }
 
-    /// Keeps an unpacked copy of a packed invoice, until the next [`InvoiceTable::pack`]. So a read of
-    /// many invoices uses [`InvoiceTable::peek`].
+    /// Keeps an unpacked copy of a packed invoice, until the next [`InvoiceTable::pack`]. So a read
+    /// of many invoices uses [`InvoiceTable::peek`].
     pub fn get(&self, id: &InvoiceId) -> Option<&Invoice> {
         Some(match self.0.get(id)? {
             Record::Plain(invoice) => invoice,
@@ -167,8 +167,8 @@ impl InvoiceTable {
         }
     }
 
-    /// Returns None for a packed invoice. It is PAID or CANCELLED, has no lease or waiter, and needs no
-    /// person.
+    /// Returns None for a packed invoice. It is PAID or CANCELLED, has no lease or waiter, and
+    /// needs no person.
     pub fn get_plain(&self, id: &InvoiceId) -> Option<&Invoice> {
         self.0.get(id)?.plain()
     }

@@ -11,6 +11,10 @@ use super::listing::{CustomerKeys, Listing};
 use crate::ledger::Ledger;
 use crate::ledger::record::{Context, IndexEntries, Invoice, InvoiceHandle, not_found};
 
+/// After this many changed records, the ledger updates their listings before the log entry ends, to
+/// free their cached accounts.
+const CHANGING_MAX: usize = 1_024;
+
 impl Ledger {
     /// Packs the settled invoices that these commands have only read.
     pub(crate) fn pack_again(&mut self, batch: &[(Actor, Command)]) {
@@ -50,13 +54,7 @@ impl Ledger {
         }
         false
     }
-}
 
-/// After this many changed records, the ledger updates their listings before the log entry ends, to
-/// free their cached accounts.
-const CHANGING_MAX: usize = 1_024;
-
-impl Ledger {
     /// Runs `rule` on an invoice, or on an id that is only leased. Refuses an unknown id with
     /// `NotFound`.
     pub(crate) fn on_record<C>(

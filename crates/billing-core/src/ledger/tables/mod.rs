@@ -2,7 +2,7 @@
 //!
 //! - `invoice_table.rs` holds the invoices, the paid ones in the form of `packed.rs`.
 //! - `lending.rs` lends one to a rule, and updates the indexes of `index.rs` afterwards.
-//! - `listing.rs`, `derive_listing.rs`, `listings.rs` and `own_names.rs` keep the search keys and sums.
+//! - `listing.rs`, `derive_listing.rs`, `listings.rs` and `own_names.rs` keep search keys and sums.
 //! - `hashes.rs` computes the state hash, by which replicas are compared.
 //! - `snapshot.rs` writes and reads snapshots. `archive.rs` moves old invoices out of memory.
 //! - `invariants.rs` checks that the state is consistent.

@@ -17,11 +17,6 @@ pub(crate) struct PackedFields {
     extensions_start: usize,
 }
 
-fn append(bytes: &mut Vec<u8>, value: &impl Serialize) {
-    // Fails only for a sequence of unknown length, which no record has.
-    postcard::to_extend(value, bytes).expect("a record is packed into memory");
-}
-
 impl PackedFields {
     pub fn of(invoice: &Invoice) -> Self {
         let mut bytes = Vec::with_capacity(USUAL_BYTES_MAX);
@@ -64,8 +59,8 @@ impl PackedFields {
     }
 }
 
-/// Decodes a record, and derives its index entries. Returns None unless the bytes are an invoice that
-/// can be archived.
+/// Decodes a record, and derives its index entries. Returns None unless the bytes are an invoice
+/// that can be archived.
 pub(crate) fn unpack(record: &[u8]) -> Option<Invoice> {
     let ((mut invoice, notes), rest): ((Invoice, Option<Box<Notes>>), _) =
         postcard::take_from_bytes(record).ok()?;
@@ -80,4 +75,9 @@ pub(crate) fn unpack(record: &[u8]) -> Option<Invoice> {
     // The entries of a settled invoice do not depend on the time.
     invoice.indexed = index_entries(&invoice, ClusterTime(0));
     invoice.indexed.settled.is_some().then_some(invoice)
+}
+
+fn append(bytes: &mut Vec<u8>, value: &impl Serialize) {
+    // Fails only for a sequence of unknown length, which no record has.
+    postcard::to_extend(value, bytes).expect("a record is packed into memory");
 }

@@ -49,6 +49,13 @@ const PART_BYTES_MAX: u32 = 256 << 20;
 // overflow.
 const AUDIT_FIRST_MAX: u64 = 1 << 62;
 
+/// An archived invoice or chunk of audit records, as a backup has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Archived {
+    Invoice(ArchivedInvoice),
+    Audit(ArchivedAudit),
+}
+
 /// The contents of a part, by its number in the snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
@@ -380,13 +387,6 @@ impl Ledger {
         }
         Ok(ledger)
     }
-}
-
-/// An archived invoice or chunk of audit records, as a backup has it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Archived {
-    Invoice(ArchivedInvoice),
-    Audit(ArchivedAudit),
 }
 
 impl StoredLedger for Ledger {

@@ -1,5 +1,5 @@
-//! Postpones an invoice, and forgets a lost provider object. Opens no attempt, and ends none without
-//! evidence.
+//! Postpones an invoice, and forgets a lost provider object. Opens no attempt, and ends none
+//! without evidence.
 
 use billing_leases::Proof;
 use billing_types::{
@@ -106,7 +106,7 @@ pub(crate) fn forget_object(
     invoice.status_reply()
 }
 
-/// Postpones an invoice like `postpone`, which ends the holder's lease, and stores a typed
+/// Postpones an invoice like `postpone_invoice`, which ends the holder's lease, and stores a typed
 /// reason. If the debt is not stated yet, notes which owner and customer it is expected to
 /// have.
 pub(crate) fn hold_invoice(

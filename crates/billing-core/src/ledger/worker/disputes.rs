@@ -1,5 +1,5 @@
-//! Records what the provider shows about a payment: an open or won dispute, a refund that has failed, a
-//! debit. Each of these is a fact in the journal.
+//! Records what the provider shows about a payment: an open or won dispute, a refund that has
+//! failed, a debit. Each of these is a fact in the journal.
 
 use billing_account::Account;
 use billing_types::{

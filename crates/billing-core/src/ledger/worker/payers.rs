@@ -1,4 +1,4 @@
-//! Records another program's payment with its customer. `money/payers.rs` decides whether it counts.
+//! Records another program's payment with its customer. `money/payers.rs` decides if it counts.
 
 use billing_account::Line;
 use billing_types::{

@@ -196,7 +196,7 @@ fn settle_as_holder(
             };
             cx.append_audit(what, Some(id), settle.token, Some(number));
         }
-        // `settle` has handled these.
+        // `settle_charge` has handled these.
         AttemptOutcome::Charged(_) | AttemptOutcome::Cancelled { .. } => {}
     }
     invoice.change().last_settlement = Some(Box::new(this));

@@ -1,4 +1,4 @@
-//! Refuses a gate's charge for its invoice, its provider account or its parameters. Changes nothing.
+//! Refuses a gate's charge for its invoice, provider account or parameters. Changes nothing.
 
 use billing_types::{InvoiceId, ProviderAccount, Rejection, Terms, invalid};
 

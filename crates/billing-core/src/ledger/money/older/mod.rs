@@ -1,7 +1,8 @@
-//! Converts the money of a record that an earlier release has stored. A new invoice needs none of it.
+//! Converts the money of a record that an earlier release has stored. No new invoice needs this.
 //!
-//! This file prepares such a record for its journal. `one_sum.rs` converts the waiting version of an own
-//! invoice of release 7, and `status.rs` sets the status of a record that has no journal yet.
+//! This file prepares such a record for its journal. `one_sum.rs` converts the waiting version of
+//! an own invoice of release 7, and `status.rs` sets the status of a record that has no journal
+//! yet.
 
 pub(super) mod one_sum;
 pub(super) mod status;

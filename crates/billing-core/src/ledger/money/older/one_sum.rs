@@ -1,5 +1,5 @@
-//! Lets the waiting version of an own invoice of release 7 count, when the invoice gets the one sum.
-//! Until then, that version overrides its balance.
+//! Lets the waiting version of an own invoice of release 7 count, when the invoice gets the one
+//! sum. Until then, that version overrides its balance.
 
 use billing_types::FactKind;
 
@@ -27,10 +27,6 @@ pub(crate) fn count_waiting_total(cx: &mut Context, invoice: &mut InvoiceHandle)
     true
 }
 
-fn open_sum(invoice: &Invoice) -> i64 {
-    invoice.account().sums.own.map_or(0, |own| own.open)
-}
-
 /// Lets the total of a version count that a person has accepted, and returns whether there was one.
 /// That person has billed or refunded the difference, so it changes no open sum.
 pub(crate) fn count_accepted_version(cx: &mut Context, invoice: &mut InvoiceHandle) -> bool {
@@ -42,4 +38,8 @@ pub(crate) fn count_accepted_version(cx: &mut Context, invoice: &mut InvoiceHand
     explain_refunds(cx, invoice, &new, &new.purposes.most);
     add_waiver(cx, invoice, open_sum(invoice) - open);
     true
+}
+
+fn open_sum(invoice: &Invoice) -> i64 {
+    invoice.account().sums.own.map_or(0, |own| own.open)
 }

@@ -1,4 +1,5 @@
-//! Sets the status of a record that has the entries of release 3 or 4, by the rules of those releases.
+//! Sets the status and the cancellation of a record that has the entries of release 3 or 4, by the
+//! rules of those releases.
 
 use billing_types::debt::ROW_CLOSED;
 use billing_types::legacy_entry::{Decision, Entry};
@@ -9,29 +10,6 @@ use crate::ledger::attempt::{close_invoice, put_in_review, reopen_invoice, revie
 use crate::ledger::money::journal::raise_alarm;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
-/// Records that the merchant waives the unpaid rest. For a record without entries, the caller
-/// sets the phase or withdraws the attempt instead.
-pub(crate) fn give_up_rest_v4(invoice: &mut Invoice, by_row: bool) {
-    if invoice.has_entries_v4() {
-        let sums = invoice.sums_v4();
-        let kept = if invoice.awaits_debt() {
-            invoice
-                .charges
-                .iter()
-                .map(|charge| charge.amount.map_or(AMOUNT_MINOR_MAX, AmountMinor::get))
-                .sum()
-        } else {
-            sums.kept.min(sums.balance.owed)
-        };
-        if !invoice.is_cancelled_v4() {
-            invoice.extension.kept_payments = None;
-        }
-        invoice.extension.decision = Some(Decision::Cancelled { kept, by_row });
-        // Nothing is charged, whether the row counts a dispute or not.
-        count_disputes_in_question_v4(invoice);
-    }
-}
-
 /// What has changed the money of an invoice.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MoneyChangeCauseV4 {
@@ -41,72 +19,6 @@ pub(crate) enum MoneyChangeCauseV4 {
     /// A row, a statement or an operator has answered a question. After the review, workers go on.
     Answer,
     Other,
-}
-
-/// Ends each question about a dispute with the answer that the row's amount includes it.
-pub(crate) fn count_disputes_in_question_v4(invoice: &mut Invoice) {
-    let entries = invoice.extension.entries.iter_mut().flatten();
-    for entry in entries.filter(|entry| !entry.kind.is_money_in()) {
-        entry.loss_counted |= entry.question.take().is_some();
-    }
-}
-
-/// The whole amount is owed again, after a cancellation or a closed row.
-pub(crate) fn owe_again_v4(invoice: &mut Invoice) {
-    // A worker must see that an operator has overruled its suspicion of a repeat.
-    invoice
-        .extension
-        .stop_reason
-        .take_if(|reason| *reason != StopReason::RowRepeated);
-    if matches!(invoice.extension.decision, Some(Decision::Cancelled { .. })) {
-        invoice.extension.decision = None;
-    }
-    if let Some(row) = &mut invoice.extension.row {
-        row.closed_by = None;
-        row.closing = None;
-    }
-}
-
-/// Makes the change unless something would be due or to review afterwards.
-fn if_it_stays_settled_v4(invoice: &mut Invoice, change: impl FnOnce(&mut Invoice)) {
-    let before = invoice.extension.clone();
-    change(invoice);
-    let balance = invoice.balance_v4();
-    if balance.due > 0 || invoice.review_reason_v4(&balance).is_some() {
-        invoice.extension = before;
-    }
-}
-
-/// We charged 9 of 34, and the shop has booked a transfer of 25 that only its table knows. The
-/// row is paid and counts our 9, so the invoice is PAID. Release 3 cancelled it.
-fn is_paid_by_row_v4(invoice: &Invoice) -> bool {
-    let is_ours = |entry: &Entry| entry.own && !entry.struck && invoice.is_counted_v4(&entry.id);
-    !invoice.is_of_release_3()
-        && invoice.closed_by_v4().is_some()
-        && invoice.closing_v4().is_some_and(|closing| !closing.is_void)
-        && invoice.entries_v4().iter().any(is_ours)
-}
-
-fn had_failed_v4(invoice: &Invoice) -> bool {
-    invoice
-        .closing_v4()
-        .is_some_and(|closing| closing.had_failed)
-}
-
-/// Whether the last attempt or a dispute has left the next charge to an operator. So has a
-/// payment of ours, because it was for all that was due.
-pub(crate) fn needs_operator_v4(invoice: &Invoice) -> bool {
-    let decline = invoice
-        .attempts()
-        .rev()
-        .find_map(|attempt| attempt.decline.as_ref());
-    let is_dispute = |entry: &Entry| matches!(entry.kind, EntryKind::Dispute { .. });
-    decline.is_some_and(|decline| !decline.retryable && invoice.retries > 0)
-        || had_failed_v4(invoice)
-        || invoice
-            .entries_v4()
-            .iter()
-            .any(|entry| entry.own || entry.struck || is_dispute(entry))
 }
 
 /// Sets the status of an invoice with entries. An unresolved attempt may still charge, so the
@@ -195,4 +107,93 @@ fn review_money_v4(
     if is_news || invoice.phase != Phase::Review(reason) {
         put_in_review(cx, invoice, reason);
     }
+}
+
+/// Records that the merchant waives the unpaid rest. For a record without entries, the caller
+/// sets the phase or withdraws the attempt instead.
+pub(crate) fn give_up_rest_v4(invoice: &mut Invoice, by_row: bool) {
+    if invoice.has_entries_v4() {
+        let sums = invoice.sums_v4();
+        let kept = if invoice.awaits_debt() {
+            invoice
+                .charges
+                .iter()
+                .map(|charge| charge.amount.map_or(AMOUNT_MINOR_MAX, AmountMinor::get))
+                .sum()
+        } else {
+            sums.kept.min(sums.balance.owed)
+        };
+        if !invoice.is_cancelled_v4() {
+            invoice.extension.kept_payments = None;
+        }
+        invoice.extension.decision = Some(Decision::Cancelled { kept, by_row });
+        // Nothing is charged, whether the row counts a dispute or not.
+        count_disputes_in_question_v4(invoice);
+    }
+}
+
+/// Ends each question about a dispute with the answer that the row's amount includes it.
+pub(crate) fn count_disputes_in_question_v4(invoice: &mut Invoice) {
+    let entries = invoice.extension.entries.iter_mut().flatten();
+    for entry in entries.filter(|entry| !entry.kind.is_money_in()) {
+        entry.loss_counted |= entry.question.take().is_some();
+    }
+}
+
+/// The whole amount is owed again, after a cancellation or a closed row.
+pub(crate) fn owe_again_v4(invoice: &mut Invoice) {
+    // A worker must see that an operator has overruled its suspicion of a repeat.
+    invoice
+        .extension
+        .stop_reason
+        .take_if(|reason| *reason != StopReason::RowRepeated);
+    if matches!(invoice.extension.decision, Some(Decision::Cancelled { .. })) {
+        invoice.extension.decision = None;
+    }
+    if let Some(row) = &mut invoice.extension.row {
+        row.closed_by = None;
+        row.closing = None;
+    }
+}
+
+/// Makes the change unless something would be due or to review afterwards.
+fn if_it_stays_settled_v4(invoice: &mut Invoice, change: impl FnOnce(&mut Invoice)) {
+    let before = invoice.extension.clone();
+    change(invoice);
+    let balance = invoice.balance_v4();
+    if balance.due > 0 || invoice.review_reason_v4(&balance).is_some() {
+        invoice.extension = before;
+    }
+}
+
+/// We charged 9 of 34, and the shop has booked a transfer of 25 that only its table knows. The
+/// row is paid and counts our 9, so the invoice is PAID. Release 3 cancelled it.
+fn is_paid_by_row_v4(invoice: &Invoice) -> bool {
+    let is_ours = |entry: &Entry| entry.own && !entry.struck && invoice.is_counted_v4(&entry.id);
+    !invoice.is_of_release_3()
+        && invoice.closed_by_v4().is_some()
+        && invoice.closing_v4().is_some_and(|closing| !closing.is_void)
+        && invoice.entries_v4().iter().any(is_ours)
+}
+
+fn had_failed_v4(invoice: &Invoice) -> bool {
+    invoice
+        .closing_v4()
+        .is_some_and(|closing| closing.had_failed)
+}
+
+/// Whether the last attempt or a dispute has left the next charge to an operator. So has a
+/// payment of ours, because it was for all that was due.
+pub(crate) fn needs_operator_v4(invoice: &Invoice) -> bool {
+    let decline = invoice
+        .attempts()
+        .rev()
+        .find_map(|attempt| attempt.decline.as_ref());
+    let is_dispute = |entry: &Entry| matches!(entry.kind, EntryKind::Dispute { .. });
+    decline.is_some_and(|decline| !decline.retryable && invoice.retries > 0)
+        || had_failed_v4(invoice)
+        || invoice
+            .entries_v4()
+            .iter()
+            .any(|entry| entry.own || entry.struck || is_dispute(entry))
 }

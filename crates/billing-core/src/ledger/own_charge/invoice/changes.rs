@@ -1,5 +1,5 @@
-//! Lets an application cancel and retry its invoice, and record a transfer or a credit note. Leaves the
-//! money to the rules that every invoice has. See docs/internals/own-invoices.md.
+//! Lets an application cancel and retry its invoice, and record a transfer or a credit note. Leaves
+//! the money to the rules that every invoice has. See docs/internals/own-invoices.md.
 
 use billing_types::limits::OWN_RETRIES_MAX;
 use billing_types::{

@@ -1,4 +1,4 @@
-//! Lets an application change its invoice. See docs/internals/own-invoices.md.
+//! Lets an application or a person change an own invoice. See docs/internals/own-invoices.md.
 //!
 //! - `versions.rs` corrects the debt to the highest version that a Begin has stated.
 //! - `changes.rs` cancels and retries the invoice, and records transfers and credit notes.

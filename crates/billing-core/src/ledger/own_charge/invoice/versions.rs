@@ -78,7 +78,6 @@ fn restate(cx: &mut Context, invoice: &mut InvoiceHandle, next: &OwnDebt) -> boo
     is_restated
 }
 
-/// Adds the recorded total to a state.
 pub(crate) fn with_total(invoice: &Invoice, state: OwnChargeState) -> OwnChargeState {
     match &invoice.submission {
         Some(debt) => OwnChargeState::WithTotal {

@@ -1,5 +1,5 @@
-//! A person's decisions about the sum of an own invoice: to give money up, to keep an excess, and to
-//! make money due again. Each is a waiver with an amount. See docs/internals/own-sum.md.
+//! A person's decisions about the sum of an own invoice: to give money up, to keep an excess, and
+//! to make money due again. Each is a waiver with an amount. See docs/internals/own-sum.md.
 
 use billing_account::{Account, Line, Question};
 use billing_types::{

@@ -110,6 +110,36 @@ fn answer_direction(
     follow_return_dates(cx, invoice, id, None, None)
 }
 
+fn check_unrecorded_news(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    id: &Reference,
+) -> Result<(), Rejection> {
+    let mut all = invoice.extension.unrecorded_news.iter().flatten();
+    if !all.any(|news| news.id() == Some(id)) {
+        return Err(invalid("entry_id", "that of news which is not recorded"));
+    }
+    if open_unrecorded_news(invoice)
+        .iter()
+        .any(|news| news.id() == Some(id))
+    {
+        let all = invoice
+            .change()
+            .extension
+            .unrecorded_news
+            .iter_mut()
+            .flatten();
+        for news in all.filter(|news| news.id() == Some(id)) {
+            news.is_checked = true;
+        }
+        cx.audit_decision(
+            &invoice.id,
+            &format!("a person has checked the news about {id}"),
+        );
+    }
+    Ok(())
+}
+
 /// Lists the invoice for news that the ledger has refused to record. A full list forgets the
 /// oldest news that is checked, or else keeps what it has: the invoice is listed then anyway.
 pub(super) fn note_unrecorded_news(
@@ -151,36 +181,6 @@ pub(super) fn note_unrecorded_news(
     if all.len() < UNRECORDED_NEWS_MAX {
         all.push(news);
     }
-}
-
-fn check_unrecorded_news(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    id: &Reference,
-) -> Result<(), Rejection> {
-    let mut all = invoice.extension.unrecorded_news.iter().flatten();
-    if !all.any(|news| news.id() == Some(id)) {
-        return Err(invalid("entry_id", "that of news which is not recorded"));
-    }
-    if open_unrecorded_news(invoice)
-        .iter()
-        .any(|news| news.id() == Some(id))
-    {
-        let all = invoice
-            .change()
-            .extension
-            .unrecorded_news
-            .iter_mut()
-            .flatten();
-        for news in all.filter(|news| news.id() == Some(id)) {
-            news.is_checked = true;
-        }
-        cx.audit_decision(
-            &invoice.id,
-            &format!("a person has checked the news about {id}"),
-        );
-    }
-    Ok(())
 }
 
 /// Applies an operator's "charged" to what only own charges have: a payment that is pending,

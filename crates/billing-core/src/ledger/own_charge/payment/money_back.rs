@@ -1,4 +1,4 @@
-//! Records the returns and refunds of own payments. `reversals.rs` decides whether one still counts.
+//! Records the returns and refunds of own payments. `reversals.rs` decides whether one counts.
 
 use billing_account::Account;
 use billing_types::{
@@ -76,7 +76,8 @@ fn add_money_back(
     kind: BackKind,
 ) -> Result<(), Rejection> {
     let id = report.payment;
-    // After an earlier return, the payment's date is that return's, and says nothing about this one.
+    // After an earlier return, the payment's date is that return's, and says nothing about this
+    // one.
     let is_overtaken = order_of(invoice, &report) == Order::Earlier
         && (invoice.is_pending(id) || loss_of(invoice, id).is_none());
     let is_reversed = direction_of(invoice, &back.id) == Some(Direction::Reversed);

@@ -1,9 +1,9 @@
-//! Takes later news about an own payment: finds its attempt, and passes it to the rule for its status.
+//! Takes later news about an own payment: finds its attempt, and passes it to its status's rule.
 //!
-//! News that comes before its invoice is kept until the debt is stated. Such news is about a payment at
-//! the checkout, or about an invoice from before billingd. Most of these invoices are never asked for,
-//! so their record is hidden and moves to the archive. It draws no conclusion until then, because it
-//! knows neither the total nor the currency.
+//! News that comes before its invoice is kept until the debt is stated. Such news is about a
+//! payment at the checkout, or about an invoice from before billingd. Most of these invoices are
+//! never asked for, so their record is hidden and moves to the archive. It draws no conclusion
+//! until then, because it knows neither the total nor the currency.
 
 use billing_leases::Attempt;
 use billing_types::limits::{DAY_MS, EARLY_NEWS_MAX, REFERENCES_TRIED};
@@ -204,39 +204,6 @@ fn named_attempt(cx: &Context, invoice: &Invoice, news: &ReportPayment) -> Optio
         })
 }
 
-/// Puts the invoice into REVIEW, because another invoice has a payment with the same id. Changes
-/// nothing if it has asked before, or the payment no longer counts.
-pub(crate) fn question_shared_id(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    question: &QuestionPayment,
-) -> Result<Reply, Rejection> {
-    let id = &question.payment;
-    let entry = entry_of(invoice, id);
-    let known = invoice.tracked(id);
-    if holds_entry(invoice, &entry) && known.is_none_or(|payment| payment.other_invoice.is_none()) {
-        let other = &question.other_invoice;
-        let changed = invoice.change();
-        track_payment(changed, id)?.other_invoice = Some(other.clone());
-        let why = format!("invoice {other} has a payment with the same id {id}");
-        changed.notes_mut().reason = Detail::new(&why).ok();
-        question_payment(cx, invoice, entry, Doubt::SharedId);
-    }
-    invoice.status_reply()
-}
-
-/// Records the kept news in its order of arrival, once the debt is stated.
-pub(crate) fn record_early_news(cx: &mut Context, invoice: &mut InvoiceHandle) {
-    if invoice.extension.early_news.is_none() || invoice.submission.is_none() {
-        return;
-    }
-    let kept = invoice.change().extension.early_news.take();
-    for early in kept.iter().flatten().filter(|_| rule!(EarlyNewsCounts)) {
-        // The limit on early news is below those of an invoice, so none of it is refused.
-        let _ = record_news(cx, invoice, &early.news, early.day);
-    }
-}
-
 /// Keeps the news, unless it is kept already. `lost_attempt` is set if it has the reference of
 /// this invoice's attempt, which a restore must have lost. The invoice then needs a person.
 fn keep_early_news(
@@ -276,4 +243,37 @@ fn keep_early_news(
         });
     }
     Ok(())
+}
+
+/// Records the kept news in its order of arrival, once the debt is stated.
+pub(crate) fn record_early_news(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    if invoice.extension.early_news.is_none() || invoice.submission.is_none() {
+        return;
+    }
+    let kept = invoice.change().extension.early_news.take();
+    for early in kept.iter().flatten().filter(|_| rule!(EarlyNewsCounts)) {
+        // The limit on early news is below those of an invoice, so none of it is refused.
+        let _ = record_news(cx, invoice, &early.news, early.day);
+    }
+}
+
+/// Puts the invoice into REVIEW, because another invoice has a payment with the same id. Changes
+/// nothing if it has asked before, or the payment no longer counts.
+pub(crate) fn question_shared_id(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    question: &QuestionPayment,
+) -> Result<Reply, Rejection> {
+    let id = &question.payment;
+    let entry = entry_of(invoice, id);
+    let known = invoice.tracked(id);
+    if holds_entry(invoice, &entry) && known.is_none_or(|payment| payment.other_invoice.is_none()) {
+        let other = &question.other_invoice;
+        let changed = invoice.change();
+        track_payment(changed, id)?.other_invoice = Some(other.clone());
+        let why = format!("invoice {other} has a payment with the same id {id}");
+        changed.notes_mut().reason = Detail::new(&why).ok();
+        question_payment(cx, invoice, entry, Doubt::SharedId);
+    }
+    invoice.status_reply()
 }

@@ -263,7 +263,7 @@ fn decline_without_attempt(
     }
 }
 
-/// Tells people and the audit log why the invoice is unpaid.
+/// Stores and audits why the invoice is unpaid.
 fn note_failure(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,

@@ -12,6 +12,27 @@ use crate::ledger::money::{MoneyChangeCause, append_fact, change_money, open_unr
 use crate::ledger::own_charge::additions::stored_doubt;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
+/// Puts the invoice into REVIEW until an operator has answered about this entry, unless the
+/// ledger asks about it already.
+pub(crate) fn question_payment(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    entry: Reference,
+    doubt: Doubt,
+) {
+    if !invoice.account().doubts(&entry) {
+        let doubt = stored_doubt(cx, doubt);
+        change_money(
+            cx,
+            invoice,
+            MoneyChangeCause::Contradiction,
+            |cx, invoice| {
+                append_fact(cx, invoice, FactKind::Doubted { entry, doubt });
+            },
+        );
+    }
+}
+
 /// Ends the unresolved attempt `number` with a returned payment that news has reported without a
 /// reference, and returns whether it has done so. After a retry it does not, because the attempt
 /// may then have presented that payment again.
@@ -64,27 +85,6 @@ pub(crate) fn claim_doubted_payment(
         settle_by_entry(cx, invoice, number, id);
     }
     is_claimed
-}
-
-/// Puts the invoice into REVIEW until an operator has answered about this entry, unless the
-/// ledger asks about it already.
-pub(crate) fn question_payment(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    entry: Reference,
-    doubt: Doubt,
-) {
-    if !invoice.account().doubts(&entry) {
-        let doubt = stored_doubt(cx, doubt);
-        change_money(
-            cx,
-            invoice,
-            MoneyChangeCause::Contradiction,
-            |cx, invoice| {
-                append_fact(cx, invoice, FactKind::Doubted { entry, doubt });
-            },
-        );
-    }
 }
 
 /// Whether the report names another amount or currency than this entry has.

@@ -1,5 +1,5 @@
-//! Asks whether two ids name one payment, and joins them once a person has said so. Stripe, for example,
-//! has a `pi_` and a `ch_` id for each.
+//! Asks whether two ids name one payment, and joins them once a person has said so. Stripe, for
+//! example, has a `pi_` and a `ch_` id for each.
 //!
 //! The ledger never joins two ids by itself, because a library may have sent the request twice.
 

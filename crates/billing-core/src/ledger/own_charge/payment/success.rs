@@ -206,6 +206,19 @@ pub(super) fn record_success_after_loss(
     Ok(())
 }
 
+/// Records the payment that news about its return or its refund has named first.
+pub(super) fn record_implied_success(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    report: Report<'_>,
+) -> Result<(), Rejection> {
+    let implied = Report {
+        is_implied: true,
+        ..report
+    };
+    record_status(cx, invoice, implied, &succeeded(None, None))
+}
+
 /// Returns why the reported payment may not belong to this debt.
 fn doubt_about_origin(invoice: &Invoice, report: &Report<'_>) -> Option<Doubt> {
     if report.is_foreign {
@@ -241,17 +254,4 @@ fn amount_asked(invoice: &Invoice, attempt: Option<AttemptNumber>) -> (Option<Am
 fn has_had_own_attempt(invoice: &Invoice) -> bool {
     let mut attempts = invoice.attempts();
     attempts.any(|attempt| attempt.own().is_some())
-}
-
-/// Records the payment that news about its return or its refund has named first.
-pub(super) fn record_implied_success(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    report: Report<'_>,
-) -> Result<(), Rejection> {
-    let implied = Report {
-        is_implied: true,
-        ..report
-    };
-    record_status(cx, invoice, implied, &succeeded(None, None))
 }

@@ -217,13 +217,11 @@ pub(super) fn order_of(invoice: &Invoice, report: &Report<'_>) -> Order {
     }
 }
 
-/// Whether attempt `number` is the unresolved one.
 pub(crate) fn is_unresolved(invoice: &Invoice, number: Option<AttemptNumber>) -> bool {
     let attempt = invoice.unresolved_attempt();
     attempt.is_some_and(|attempt| Some(attempt.number) == number)
 }
 
-/// Builds the status of a payment that has succeeded.
 pub(crate) fn succeeded(amount: Option<AmountMinor>, currency: Option<Currency>) -> PaymentStatus {
     PaymentStatus::Succeeded { amount, currency }
 }

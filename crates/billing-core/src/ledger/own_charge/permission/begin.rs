@@ -48,44 +48,6 @@ pub(crate) fn answer_without_new_permission(
     Ok(None)
 }
 
-/// Asks a person about an attempt in doubt that no caller can continue or look up any more. After
-/// an outage, the wall clock ends a key's life before the cluster time does.
-fn review_if_key_has_expired(cx: &mut Context, invoice: &mut InvoiceHandle) {
-    let is_unanswered = |attempt: &Attempt| !may_continue(cx, attempt) && !attempt.has_look_up();
-    if invoice.status() == InvoiceStatus::InDoubt
-        && invoice.unresolved_attempt().is_some_and(is_unanswered)
-    {
-        put_in_review(cx, invoice, ReviewReason::Unanswered);
-    }
-}
-
-/// Returns why this caller may not charge the invoice now.
-fn refusal_of_caller(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    begin: &Begin<'_>,
-) -> Option<OwnChargeState> {
-    let can_continue = can_send_key_again(cx, invoice, begin);
-    if let Some(state) = own_refusal(cx, invoice, begin.token(), can_continue) {
-        return Some(state);
-    }
-    if let Some(state) = refusal_of_terms(cx, invoice, begin) {
-        return Some(state);
-    }
-    if look_up_unsent(cx, invoice, begin) {
-        return own_refusal(cx, invoice, FencingToken::NONE, false);
-    }
-    None
-}
-
-/// Whether this caller would send the key of the unresolved attempt, and need not look it up first.
-fn can_send_key_again(cx: &Context, invoice: &Invoice, begin: &Begin<'_>) -> bool {
-    keys_honoured(&begin.times).is_some()
-        && invoice.unresolved_attempt().is_some_and(|attempt| {
-            attempt.has_setting_of(begin.caller) && !awaits_look_up(cx, attempt, begin.caller)
-        })
-}
-
 /// Returns the request for the caller's lease, unless it holds one already.
 pub(crate) fn lease_request(
     cx: &Context,
@@ -104,19 +66,6 @@ pub(crate) fn lease_request(
         requester,
         wait: WaitMs::new(0)?,
     }))
-}
-
-/// Refuses a send window that is over at once by one of the nodes' clocks, and another amount
-/// than is due.
-fn refusal_of_terms(cx: &Context, invoice: &Invoice, begin: &Begin<'_>) -> Option<OwnChargeState> {
-    let apart_ms = cx.wall_earliest().ms_until(cx.wall_latest());
-    let fixed = invoice.unresolved_attempt().map(Attempt::send_window_ms);
-    if apart_ms >= fixed.unwrap_or(begin.times.send_window.get()) {
-        let why = Rejection::ClocksDisagree { apart_ms };
-        return Some(OwnChargeState::Paused(why));
-    }
-    let due = invoice.balance().due;
-    (begin.amount.get() != due).then_some(OwnChargeState::OtherAmount { due })
 }
 
 /// Opens an attempt for the holder of the invoice's lease, or lets it continue the open or the
@@ -167,6 +116,96 @@ pub(crate) fn permit(
     Ok(grant_begin(cx, invoice, begin, permission))
 }
 
+/// Whether this request repeats the Begin that has got the newest permission.
+fn is_repeated_by(invoice: &Invoice, begin: &Begin<'_>) -> bool {
+    let Some(attempt) = invoice.unresolved_attempt() else {
+        return false;
+    };
+    attempt.own().is_some_and(|own| {
+        let is_same_caller = match begin.lease {
+            OwnLease::New { holder, .. } => own.holders.last() == Some(holder),
+            OwnLease::Held(token) => *token == attempt.token,
+        };
+        begin.is_repeat
+            && begin.request == own.request
+            && is_same_caller
+            && invoice.amount_of_attempt(attempt) == Some(begin.amount)
+    })
+}
+
+/// Asks a person about an attempt in doubt that no caller can continue or look up any more. After
+/// an outage, the wall clock ends a key's life before the cluster time does.
+fn review_if_key_has_expired(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    let is_unanswered = |attempt: &Attempt| !may_continue(cx, attempt) && !attempt.has_look_up();
+    if invoice.status() == InvoiceStatus::InDoubt
+        && invoice.unresolved_attempt().is_some_and(is_unanswered)
+    {
+        put_in_review(cx, invoice, ReviewReason::Unanswered);
+    }
+}
+
+/// Returns why this caller may not charge the invoice now.
+fn refusal_of_caller(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    begin: &Begin<'_>,
+) -> Option<OwnChargeState> {
+    let can_continue = can_send_key_again(cx, invoice, begin);
+    if let Some(state) = own_refusal(cx, invoice, begin.token(), can_continue) {
+        return Some(state);
+    }
+    if let Some(state) = refusal_of_terms(cx, invoice, begin) {
+        return Some(state);
+    }
+    if look_up_unsent(cx, invoice, begin) {
+        return own_refusal(cx, invoice, FencingToken::NONE, false);
+    }
+    None
+}
+
+/// Returns the pause or the outage of the caller's provider. An outage lets an open attempt
+/// continue, because that risks no further invoice.
+fn refusal_of_provider(
+    cx: &Context,
+    invoice: &Invoice,
+    begin: &Begin<'_>,
+) -> Option<OwnChargeState> {
+    let (provider, admission) = begin.provider?;
+    if let Err(why) = check_not_paused(cx, provider) {
+        return Some(OwnChargeState::Paused(why));
+    }
+    match admission {
+        Admission::Withheld { wait_ms } if invoice.unresolved_attempt().is_none() => {
+            Some(OwnChargeState::Withheld {
+                provider: provider.clone(),
+                wait_ms,
+            })
+        }
+        Admission::Withheld { .. } | Admission::Open | Admission::Probe => None,
+    }
+}
+
+/// Refuses a send window that is over at once by one of the nodes' clocks, and another amount
+/// than is due.
+fn refusal_of_terms(cx: &Context, invoice: &Invoice, begin: &Begin<'_>) -> Option<OwnChargeState> {
+    let apart_ms = cx.wall_earliest().ms_until(cx.wall_latest());
+    let fixed = invoice.unresolved_attempt().map(Attempt::send_window_ms);
+    if apart_ms >= fixed.unwrap_or(begin.times.send_window.get()) {
+        let why = Rejection::ClocksDisagree { apart_ms };
+        return Some(OwnChargeState::Paused(why));
+    }
+    let due = invoice.balance().due;
+    (begin.amount.get() != due).then_some(OwnChargeState::OtherAmount { due })
+}
+
+/// Whether this caller would send the key of the unresolved attempt, and need not look it up first.
+fn can_send_key_again(cx: &Context, invoice: &Invoice, begin: &Begin<'_>) -> bool {
+    keys_honoured(&begin.times).is_some()
+        && invoice.unresolved_attempt().is_some_and(|attempt| {
+            attempt.has_setting_of(begin.caller) && !awaits_look_up(cx, attempt, begin.caller)
+        })
+}
+
 /// Returns until when a further holder may be permitted: its send window and the time in flight
 /// must end while the provider honours the key. Returns None without keys.
 fn continued_until(cx: &Context, times: &OwnTimes) -> Option<(ClusterTime, WallTime)> {
@@ -203,44 +242,5 @@ fn keys_honoured(times: &OwnTimes) -> Option<ValidForMs> {
         times.keys_honoured
     } else {
         Some(ValidForMs::MANUAL)
-    }
-}
-
-/// Whether this request repeats the Begin that has got the newest permission.
-fn is_repeated_by(invoice: &Invoice, begin: &Begin<'_>) -> bool {
-    let Some(attempt) = invoice.unresolved_attempt() else {
-        return false;
-    };
-    attempt.own().is_some_and(|own| {
-        let is_same_caller = match begin.lease {
-            OwnLease::New { holder, .. } => own.holders.last() == Some(holder),
-            OwnLease::Held(token) => *token == attempt.token,
-        };
-        begin.is_repeat
-            && begin.request == own.request
-            && is_same_caller
-            && invoice.amount_of_attempt(attempt) == Some(begin.amount)
-    })
-}
-
-/// Returns the pause or the outage of the caller's provider. An outage lets an open attempt
-/// continue, because that risks no further invoice.
-fn refusal_of_provider(
-    cx: &Context,
-    invoice: &Invoice,
-    begin: &Begin<'_>,
-) -> Option<OwnChargeState> {
-    let (provider, admission) = begin.provider?;
-    if let Err(why) = check_not_paused(cx, provider) {
-        return Some(OwnChargeState::Paused(why));
-    }
-    match admission {
-        Admission::Withheld { wait_ms } if invoice.unresolved_attempt().is_none() => {
-            Some(OwnChargeState::Withheld {
-                provider: provider.clone(),
-                wait_ms,
-            })
-        }
-        Admission::Withheld { .. } | Admission::Open | Admission::Probe => None,
     }
 }

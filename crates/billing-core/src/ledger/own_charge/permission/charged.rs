@@ -18,43 +18,6 @@ use crate::ledger::own_charge::payment::tracked::{
 };
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, usable_id};
 
-/// Returns the own attempt with this key, whether or not it has ended.
-pub(super) fn own_attempt<'a>(
-    invoice: &'a Invoice,
-    key: &IdempotencyKey,
-) -> Result<&'a Attempt, Rejection> {
-    invoice
-        .attempt(key.number)
-        .filter(|attempt| attempt.own().is_some())
-        .ok_or_else(|| Rejection::WrongKey {
-            invoice: invoice.id.clone(),
-            presented: key.clone(),
-        })
-}
-
-/// Builds the report of a Finish about this payment. Only the holder of the unresolved attempt
-/// can take a payment from an earlier one, because its request may have presented it again.
-pub(super) fn report_of<'a>(
-    invoice: &Invoice,
-    finish: &FinishOwnCharge,
-    payment: &'a Reference,
-) -> Result<Report<'a>, Rejection> {
-    let attempt = own_attempt(invoice, &finish.key)?;
-    let is_holder = attempt.was_permitted_to(finish.token);
-    let earlier = attempt_of(invoice, payment).filter(|_| !is_holder || !attempt.is_unresolved());
-    let source = if is_holder {
-        Source::Holder
-    } else {
-        Source::News
-    };
-    Ok(Report::new(
-        payment,
-        earlier.or(Some(attempt.number)),
-        source,
-    ))
-}
-
-/// Records that an own attempt has charged the customer.
 pub(super) fn record_own_payment(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
@@ -89,6 +52,42 @@ pub(super) fn record_own_payment(
         as_outcome: true,
     };
     record_attempts_payment(cx, invoice, keyed, payment, None, None)
+}
+
+/// Returns the own attempt with this key, whether or not it has ended.
+pub(super) fn own_attempt<'a>(
+    invoice: &'a Invoice,
+    key: &IdempotencyKey,
+) -> Result<&'a Attempt, Rejection> {
+    invoice
+        .attempt(key.number)
+        .filter(|attempt| attempt.own().is_some())
+        .ok_or_else(|| Rejection::WrongKey {
+            invoice: invoice.id.clone(),
+            presented: key.clone(),
+        })
+}
+
+/// Builds the report of a Finish about this payment. Only the holder of the unresolved attempt
+/// can take a payment from an earlier one, because its request may have presented it again.
+pub(super) fn report_of<'a>(
+    invoice: &Invoice,
+    finish: &FinishOwnCharge,
+    payment: &'a Reference,
+) -> Result<Report<'a>, Rejection> {
+    let attempt = own_attempt(invoice, &finish.key)?;
+    let is_holder = attempt.was_permitted_to(finish.token);
+    let earlier = attempt_of(invoice, payment).filter(|_| !is_holder || !attempt.is_unresolved());
+    let source = if is_holder {
+        Source::Holder
+    } else {
+        Source::News
+    };
+    Ok(Report::new(
+        payment,
+        earlier.or(Some(attempt.number)),
+        source,
+    ))
 }
 
 /// Whether the sender's permission is older than the attempt with its key. A restore has then

@@ -12,27 +12,18 @@ use crate::ledger::own_charge::invoice::versions::with_total;
 use crate::ledger::own_charge::state::{check_not_for_workers, own_refusal, own_state};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, submission_of};
 
-/// Returns an earlier release's advice for a Begin with another debt, if it differs from today's.
-/// No version corrects a paid invoice in release 7, or any invoice in release 6.
-fn former_way_to_correct(cx: &Context, invoice: &Invoice, field: &str) -> Option<&'static str> {
-    match invoice.phase {
-        Phase::Paid if !cx.has(Addition::OneSum) => {
-            Some("It is paid, so charge only a further debt, under an id of its own")
-        }
-        Phase::Ready | Phase::Failed | Phase::Review(_) if !cx.has(Addition::OwnPayments) => {
-            Some(way_without_version(field))
-        }
-        _ => None,
-    }
-}
-
-/// Refuses a Begin with another debt in release 6, whose refusal lacks the invoice's state.
-fn refuse_without_state(cx: &Context, field: &'static str, bound: &str) -> Result<(), Rejection> {
-    if cx.has(Addition::OwnPayments) {
-        Ok(())
-    } else {
-        Err(invalid(field, bound.to_owned()))
-    }
+/// How the debt of a Begin stands to the invoice.
+pub(crate) enum Standing {
+    /// The invoice has no debt yet.
+    New,
+    /// It is the debt of the highest version, or the recorded one.
+    Current,
+    /// Its version is the highest so far.
+    Higher,
+    /// A Begin has stated this higher version.
+    Outdated(u64),
+    /// It should be this debt.
+    Other(OwnDebt),
 }
 
 /// States the debt if it is new, or else compares it with the recorded one. Returns the reply if
@@ -64,6 +55,33 @@ pub(crate) fn take_debt(
         }
     }
     Ok(None)
+}
+
+/// Compares a Begin with the recorded debt. Only an invoice of the application is corrected,
+/// because another system may use the same id for another debt.
+fn standing_of(invoice: &Invoice, begin: &Begin<'_>) -> Standing {
+    let Some(recorded) = invoice.debt() else {
+        return Standing::New;
+    };
+    let highest = invoice.highest_version();
+    let expected = match (begin.caller.version, highest) {
+        (Some(version), Some(highest)) if version < highest && rule!(LowerVersionIsOutdated) => {
+            return Standing::Outdated(highest);
+        }
+        (Some(version), _) if Some(version) != highest => {
+            if invoice.has_own_charges() || begin.debt == recorded {
+                return Standing::Higher;
+            }
+            recorded
+        }
+        (Some(_), _) => invoice.next_debt().cloned().unwrap_or(recorded),
+        (None, _) => recorded,
+    };
+    if begin.debt == expected {
+        Standing::Current
+    } else {
+        Standing::Other(expected)
+    }
 }
 
 /// Creates the invoice for its application. Money that has waited for the debt counts at once.
@@ -150,43 +168,25 @@ fn way_without_version(field: &str) -> &'static str {
     }
 }
 
-/// How the debt of a Begin stands to the invoice.
-pub(crate) enum Standing {
-    /// The invoice has no debt yet.
-    New,
-    /// It is the debt of the highest version, or the recorded one.
-    Current,
-    /// Its version is the highest so far.
-    Higher,
-    /// A Begin has stated this higher version.
-    Outdated(u64),
-    /// It should be this debt.
-    Other(OwnDebt),
+/// Returns an earlier release's advice for a Begin with another debt, if it differs from today's.
+/// No version corrects a paid invoice in release 7, or any invoice in release 6.
+fn former_way_to_correct(cx: &Context, invoice: &Invoice, field: &str) -> Option<&'static str> {
+    match invoice.phase {
+        Phase::Paid if !cx.has(Addition::OneSum) => {
+            Some("It is paid, so charge only a further debt, under an id of its own")
+        }
+        Phase::Ready | Phase::Failed | Phase::Review(_) if !cx.has(Addition::OwnPayments) => {
+            Some(way_without_version(field))
+        }
+        _ => None,
+    }
 }
 
-/// Compares a Begin with the recorded debt. Only an invoice of the application is corrected,
-/// because another system may use the same id for another debt.
-fn standing_of(invoice: &Invoice, begin: &Begin<'_>) -> Standing {
-    let Some(recorded) = invoice.debt() else {
-        return Standing::New;
-    };
-    let highest = invoice.highest_version();
-    let expected = match (begin.caller.version, highest) {
-        (Some(version), Some(highest)) if version < highest && rule!(LowerVersionIsOutdated) => {
-            return Standing::Outdated(highest);
-        }
-        (Some(version), _) if Some(version) != highest => {
-            if invoice.has_own_charges() || begin.debt == recorded {
-                return Standing::Higher;
-            }
-            recorded
-        }
-        (Some(_), _) => invoice.next_debt().cloned().unwrap_or(recorded),
-        (None, _) => recorded,
-    };
-    if begin.debt == expected {
-        Standing::Current
+/// Refuses a Begin with another debt in release 6, whose refusal lacks the invoice's state.
+fn refuse_without_state(cx: &Context, field: &'static str, bound: &str) -> Result<(), Rejection> {
+    if cx.has(Addition::OwnPayments) {
+        Ok(())
     } else {
-        Standing::Other(expected)
+        Err(invalid(field, bound.to_owned()))
     }
 }

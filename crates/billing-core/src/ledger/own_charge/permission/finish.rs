@@ -1,4 +1,5 @@
-//! Records the outcome of an own attempt, and ends the attempt if it has not charged. Opens none.
+//! Records the outcome of an own attempt from its holder or an operator, and ends the attempt if it
+//! has not charged. Opens no new attempt.
 
 use billing_leases::{Attempt, Decline};
 use billing_types::limits::{NOT_SENT, RETRY_IN_MS_MIN};
@@ -52,6 +53,52 @@ pub(crate) fn finish_own_charge(
         end_lease_by_command(cx, invoice);
     }
     Ok(own_reply(cx, invoice))
+}
+
+/// Reports "not sent" for the permission that the request has got, and replies with what Begin
+/// would answer now. Replies `Done` if the request has no such permission.
+pub(crate) fn take_permission_back(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    back: &GiveBack,
+) -> Result<Reply, Rejection> {
+    use_up_request(cx, back.request);
+    let Some(attempt) = invoice.unresolved_attempt() else {
+        return Ok(Reply::Done);
+    };
+    let Some(token) = attempt.token_of(back.request) else {
+        return Ok(Reply::Done);
+    };
+    let finish = FinishOwnCharge {
+        token,
+        key: own_key(cx, invoice, attempt.number),
+        outcome: OwnOutcome::NotSent {
+            detail: Detail::new("the permission has not reached its caller").ok(),
+            retry_in: RetryInMs::nearest(RETRY_IN_MS_MIN),
+        },
+    };
+    finish_own_charge(cx, invoice, &finish, true)
+}
+
+/// Ends the unresolved own attempt because an operator has found no payment. The operator must
+/// confirm the stop of the holders that have not reported their end.
+pub(crate) fn resolve_own_not_charged(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    resolve: &ResolveCharge,
+) -> Result<Reply, Rejection> {
+    let seconds = check_no_request_runs(cx, invoice)?;
+    let attempt = invoice.require_unresolved_attempt()?;
+    if !cx.act.confirmed && !attempt.have_holders_ended() {
+        let holder = attempt.running_holder_names();
+        let bound = format!(
+            "set: {holder} was permitted to charge, and must have stopped {seconds} s before \
+             your look-up. If it can still send its request, the customer pays twice"
+        );
+        return Err(invalid("confirmed", bound));
+    }
+    end_by_person(cx, invoice, &resolve.evidence);
+    invoice.status_reply()
 }
 
 /// Records the outcome, unless the invoice's last report was this one.
@@ -242,27 +289,6 @@ fn record_look_up(
     Ok(())
 }
 
-/// Ends the unresolved own attempt because an operator has found no payment. The operator must
-/// confirm the stop of the holders that have not reported their end.
-pub(crate) fn resolve_own_not_charged(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    resolve: &ResolveCharge,
-) -> Result<Reply, Rejection> {
-    let seconds = check_no_request_runs(cx, invoice)?;
-    let attempt = invoice.require_unresolved_attempt()?;
-    if !cx.act.confirmed && !attempt.have_holders_ended() {
-        let holder = attempt.running_holder_names();
-        let bound = format!(
-            "set: {holder} was permitted to charge, and must have stopped {seconds} s before \
-             your look-up. If it can still send its request, the customer pays twice"
-        );
-        return Err(invalid("confirmed", bound));
-    }
-    end_by_person(cx, invoice, &resolve.evidence);
-    invoice.status_reply()
-}
-
 /// Refuses a look-up without a payment while a payment is pending, the invoice is leased, or a
 /// request may still succeed. Returns for how many seconds the holders must have been stopped.
 fn check_no_request_runs(cx: &Context, invoice: &Invoice) -> Result<u64, Rejection> {
@@ -317,31 +343,6 @@ fn attempt_of_holder<'a>(
                      report charged or not_charged";
         Err(invalid("token", bound))
     }
-}
-
-/// Reports "not sent" for the permission that the request has got, and replies with what Begin
-/// would answer now. Replies `Done` if the request has no such permission.
-pub(crate) fn take_permission_back(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    back: &GiveBack,
-) -> Result<Reply, Rejection> {
-    use_up_request(cx, back.request);
-    let Some(attempt) = invoice.unresolved_attempt() else {
-        return Ok(Reply::Done);
-    };
-    let Some(token) = attempt.token_of(back.request) else {
-        return Ok(Reply::Done);
-    };
-    let finish = FinishOwnCharge {
-        token,
-        key: own_key(cx, invoice, attempt.number),
-        outcome: OwnOutcome::NotSent {
-            detail: Detail::new("the permission has not reached its caller").ok(),
-            retry_in: RetryInMs::nearest(RETRY_IN_MS_MIN),
-        },
-    };
-    finish_own_charge(cx, invoice, &finish, true)
 }
 
 /// Notes that the function of this holder has ended. Its last request may have left just now,

@@ -1,4 +1,4 @@
-//! Asks a caller to look an own attempt up, and decides what its answer or a complete export proves.
+//! Asks a caller to look an own attempt up, and decides what its answer or a full export proves.
 
 use billing_leases::{Attempt, Proof};
 use billing_types::limits::LOST_ATTEMPTS_MAX;
@@ -72,6 +72,30 @@ pub(super) fn with_ticket(
             ticket: ticket_for(invoice, attempt, cx.scalars.now),
         },
         Some(_) | None => state,
+    }
+}
+
+/// Returns the own attempt whose outcome is missing: the unresolved one, or that of a payment
+/// which is pending again.
+fn awaited_attempt(invoice: &Invoice) -> Option<&Attempt> {
+    let of_pending = || invoice.attempt(invoice.awaited_payment()?.attempt?);
+    let attempt = invoice.unresolved_attempt().or_else(of_pending);
+    attempt.filter(|attempt| attempt.own().is_some())
+}
+
+/// Returns the ticket for a look-up of the attempt in its present state.
+fn ticket_for(invoice: &Invoice, attempt: &Attempt, asked_at: ClusterTime) -> LookUpTicket {
+    let holders = &attempt.extension.running_holders;
+    let state = (
+        &invoice.id,
+        attempt,
+        holders,
+        invoice.tracked_payments(),
+        asked_at,
+    );
+    LookUpTicket {
+        asked_at,
+        state: digest(Tag::Ticket, &state, &mut Vec::new()) as u64,
     }
 }
 
@@ -169,6 +193,29 @@ fn record_answer(
             record_no_payment(cx, invoice, asked_at)
         }
     }
+}
+
+/// Whether the look-up has found a payment that the ledger does not know.
+fn is_new_payment(invoice: &Invoice, attempt: &Attempt, answer: &LookUpAnswer) -> bool {
+    match answer {
+        LookUpAnswer::Charged(payment) => match id_of(invoice, attempt.number, payment) {
+            Some(id) => !invoice.has_charge(&entry_of(invoice, &id)),
+            None => !attempt.has_had_payment(),
+        },
+        LookUpAnswer::Pending(pending) => invoice.tracked(&pending.id).is_none(),
+        LookUpAnswer::Failed { .. } | LookUpAnswer::NoPayment => false,
+    }
+}
+
+/// Builds the report about a payment that a look-up has found. The payment stays with the
+/// attempt that has named it before.
+fn report_of_look_up<'a>(
+    invoice: &Invoice,
+    found: &AnswerLookUp,
+    payment: &'a Reference,
+) -> Report<'a> {
+    let attempt = attempt_of(invoice, payment).or(Some(found.key.number));
+    Report::new(payment, attempt, Source::LookUp(found.ticket.asked_at))
 }
 
 /// Takes the word of a look-up that the unresolved attempt has no payment. That ends the attempt
@@ -298,51 +345,4 @@ pub(crate) fn in_flight_until_wall(cx: &Context, attempt: &Attempt) -> WallTime 
     let until = attempt.in_flight_until();
     let ahead = cx.wall_latest().plus(now.ms_until(until));
     WallTime(ahead.0.saturating_sub(until.ms_until(now))).max(attempt.in_flight_until_wall())
-}
-
-/// Whether the look-up has found a payment that the ledger does not know.
-fn is_new_payment(invoice: &Invoice, attempt: &Attempt, answer: &LookUpAnswer) -> bool {
-    match answer {
-        LookUpAnswer::Charged(payment) => match id_of(invoice, attempt.number, payment) {
-            Some(id) => !invoice.has_charge(&entry_of(invoice, &id)),
-            None => !attempt.has_had_payment(),
-        },
-        LookUpAnswer::Pending(pending) => invoice.tracked(&pending.id).is_none(),
-        LookUpAnswer::Failed { .. } | LookUpAnswer::NoPayment => false,
-    }
-}
-
-/// Builds the report about a payment that a look-up has found. The payment stays with the
-/// attempt that has named it before.
-fn report_of_look_up<'a>(
-    invoice: &Invoice,
-    found: &AnswerLookUp,
-    payment: &'a Reference,
-) -> Report<'a> {
-    let attempt = attempt_of(invoice, payment).or(Some(found.key.number));
-    Report::new(payment, attempt, Source::LookUp(found.ticket.asked_at))
-}
-
-/// Returns the own attempt whose outcome is missing: the unresolved one, or that of a payment
-/// which is pending again.
-fn awaited_attempt(invoice: &Invoice) -> Option<&Attempt> {
-    let of_pending = || invoice.attempt(invoice.awaited_payment()?.attempt?);
-    let attempt = invoice.unresolved_attempt().or_else(of_pending);
-    attempt.filter(|attempt| attempt.own().is_some())
-}
-
-/// Returns the ticket for a look-up of the attempt in its present state.
-fn ticket_for(invoice: &Invoice, attempt: &Attempt, asked_at: ClusterTime) -> LookUpTicket {
-    let holders = &attempt.extension.running_holders;
-    let state = (
-        &invoice.id,
-        attempt,
-        holders,
-        invoice.tracked_payments(),
-        asked_at,
-    );
-    LookUpTicket {
-        asked_at,
-        state: digest(Tag::Ticket, &state, &mut Vec::new()) as u64,
-    }
 }

@@ -1,5 +1,5 @@
-//! Checks the lease of a Begin, and builds its reply. Each Begin counts as a call of the application, so
-//! that a person is told if the refusals last.
+//! Checks the lease of a Begin, and builds its reply. Each Begin counts as a call of the
+//! application, so that a person is told if the refusals last.
 
 use billing_types::own_charge::{BeginRefusal, RefusedBegins};
 use billing_types::{
@@ -13,63 +13,6 @@ use crate::ledger::record::{Context, InvoiceHandle};
 
 /// An invoice keeps the time of its last call to within this, so that polling changes no record.
 const CALL_PRECISION_MS: u64 = 3_600_000;
-
-/// Notes a Begin as a call of the application. `refusal` is None if it has got a permission.
-pub(super) fn note_answer_to_begin(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    begin: &Begin<'_>,
-    refusal: Option<&OwnChargeState>,
-) {
-    if !cx.has(Addition::RefusedBegins) {
-        return;
-    }
-    let wall = cx.wall_earliest();
-    cx.extension.last_begin_at = Some(wall);
-    if !invoice.is_open_debt() {
-        return;
-    }
-    // Another instance may hold the lease only to be refused too.
-    let is_held = matches!(refusal, Some(OwnChargeState::Held { .. }));
-    let cause = refusal.and_then(|state| lasting_cause(begin, state));
-    let before = standing_refusals(invoice);
-    let refused = cause.map(|cause| RefusedBegins {
-        cause,
-        since: before.map_or(wall, |before| before.since.min(wall)),
-        is_repeated: before.is_some(),
-    });
-    if !is_held && refused.as_ref() != invoice.extension.refused_begins.as_deref() {
-        invoice.change().extension.refused_begins = refused.map(Box::new);
-    }
-    let called_at = invoice.extension.called_at.unwrap_or_default();
-    if called_at.ms_until(wall) >= CALL_PRECISION_MS {
-        invoice.change().extension.called_at = Some(wall);
-    }
-}
-
-/// Returns the cause of a refusal. None: time ends that refusal, or another rule lists the
-/// invoice for it.
-fn lasting_cause(begin: &Begin<'_>, state: &OwnChargeState) -> Option<BeginRefusal> {
-    match state {
-        OwnChargeState::OtherAmount { .. } => Some(BeginRefusal::OtherAmount(begin.amount)),
-        OwnChargeState::Outdated { version: highest } => Some(BeginRefusal::Outdated {
-            version: begin.caller.version?,
-            highest: *highest,
-        }),
-        OwnChargeState::OtherDebt { .. } => Some(BeginRefusal::OtherDebt(begin.debt.clone())),
-        OwnChargeState::Paused(_) | OwnChargeState::Withheld { .. } => Some(BeginRefusal::Paused),
-        OwnChargeState::WithTotal { .. }
-        | OwnChargeState::WithNextCall { .. }
-        | OwnChargeState::Paid { .. }
-        | OwnChargeState::Held { .. }
-        | OwnChargeState::NotBefore { .. }
-        | OwnChargeState::OutcomeUnknown { .. }
-        | OwnChargeState::NeedsPerson { .. }
-        | OwnChargeState::Cancelled
-        | OwnChargeState::Pending { .. }
-        | OwnChargeState::LookUp { .. } => None,
-    }
-}
 
 /// Refuses a token that does not hold the lease, and a request that cannot get a new lease.
 ///
@@ -132,5 +75,62 @@ pub(super) fn grant_begin(
 pub(super) fn use_up_request(cx: &mut Context, request: RequestId) {
     if cx.has(Addition::OwnPayments) && rule!(RefusalUsesUpRequest) {
         cx.sessions.use_up(request.session(), cx.scalars.now);
+    }
+}
+
+/// Notes a Begin as a call of the application. `refusal` is None if it has got a permission.
+pub(super) fn note_answer_to_begin(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    begin: &Begin<'_>,
+    refusal: Option<&OwnChargeState>,
+) {
+    if !cx.has(Addition::RefusedBegins) {
+        return;
+    }
+    let wall = cx.wall_earliest();
+    cx.extension.last_begin_at = Some(wall);
+    if !invoice.is_open_debt() {
+        return;
+    }
+    // Another instance may hold the lease only to be refused too.
+    let is_held = matches!(refusal, Some(OwnChargeState::Held { .. }));
+    let cause = refusal.and_then(|state| lasting_cause(begin, state));
+    let before = standing_refusals(invoice);
+    let refused = cause.map(|cause| RefusedBegins {
+        cause,
+        since: before.map_or(wall, |before| before.since.min(wall)),
+        is_repeated: before.is_some(),
+    });
+    if !is_held && refused.as_ref() != invoice.extension.refused_begins.as_deref() {
+        invoice.change().extension.refused_begins = refused.map(Box::new);
+    }
+    let called_at = invoice.extension.called_at.unwrap_or_default();
+    if called_at.ms_until(wall) >= CALL_PRECISION_MS {
+        invoice.change().extension.called_at = Some(wall);
+    }
+}
+
+/// Returns the cause of a refusal. None: time ends that refusal, or another rule lists the
+/// invoice for it.
+fn lasting_cause(begin: &Begin<'_>, state: &OwnChargeState) -> Option<BeginRefusal> {
+    match state {
+        OwnChargeState::OtherAmount { .. } => Some(BeginRefusal::OtherAmount(begin.amount)),
+        OwnChargeState::Outdated { version: highest } => Some(BeginRefusal::Outdated {
+            version: begin.caller.version?,
+            highest: *highest,
+        }),
+        OwnChargeState::OtherDebt { .. } => Some(BeginRefusal::OtherDebt(begin.debt.clone())),
+        OwnChargeState::Paused(_) | OwnChargeState::Withheld { .. } => Some(BeginRefusal::Paused),
+        OwnChargeState::WithTotal { .. }
+        | OwnChargeState::WithNextCall { .. }
+        | OwnChargeState::Paid { .. }
+        | OwnChargeState::Held { .. }
+        | OwnChargeState::NotBefore { .. }
+        | OwnChargeState::OutcomeUnknown { .. }
+        | OwnChargeState::NeedsPerson { .. }
+        | OwnChargeState::Cancelled
+        | OwnChargeState::Pending { .. }
+        | OwnChargeState::LookUp { .. } => None,
     }
 }

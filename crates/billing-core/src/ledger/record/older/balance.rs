@@ -1,5 +1,5 @@
-//! Computes how much the customer owes, has paid and must still pay on one invoice. Changes
-//! nothing.
+//! Computes the entries and the balance of a record without a journal, by the rules of release 4.
+//! Changes nothing.
 
 use std::borrow::Cow;
 
@@ -35,7 +35,8 @@ impl Invoice {
         self.extension.entries.is_some()
     }
 
-    /// The oldest first. The payments and transfers that are not struck are those of `charges`.
+    /// Returns the entries, the oldest first. The payments and transfers that are not struck are
+    /// those of `charges`.
     pub(crate) fn entries_v4(&self) -> Cow<'_, [Entry]> {
         self.assert_is_older();
         match &self.extension.entries {
@@ -125,7 +126,7 @@ impl Invoice {
         })
     }
 
-    /// In the entry's own currency.
+    /// Returns the entry's amount in its own currency.
     pub(crate) fn amount_of_v4(&self, entry: &Entry) -> u64 {
         let invoiced = self.stated_amount();
         entry.amount.or(invoiced).map_or(0, AmountMinor::get)

@@ -1,5 +1,5 @@
-//! Builds the journal that says what a record's older fields say. If today's rules then give other sums
-//! than the old ones, the journal notes both, and an operator decides.
+//! Builds the journal that says what a record's older fields say. If today's rules then give other
+//! sums than the old ones, the journal notes both, and an operator decides.
 
 use billing_account::Account;
 use billing_types::legacy_entry::{Decision, Entry, Question};
@@ -8,13 +8,6 @@ use billing_types::{
 };
 
 use crate::ledger::record::state::{Invoice, Phase, implied_fact};
-
-fn fact_while(status: InvoiceStatus, kind: FactKind) -> Fact {
-    Fact {
-        status,
-        ..implied_fact(kind)
-    }
-}
 
 impl Invoice {
     /// Returns the journal that says what this record's older fields say.
@@ -134,7 +127,8 @@ impl Invoice {
     }
 
     /// Returns how many entries came before a cancellation that has kept all payments in full, or
-    /// else 0. Their refunds were gifts, even if release 4 has set a later overpayment against them.
+    /// else 0. Their refunds were gifts, even if release 4 has set a later overpayment against
+    /// them.
     fn entries_with_known_gifts(&self, entries: &[Entry]) -> usize {
         let Some(Decision::Cancelled { kept, .. }) = self.decision_v4() else {
             return 0;
@@ -175,6 +169,10 @@ impl Invoice {
             .take_while(|entry| !entry.kind.is_money_in());
         count + others.count()
     }
+
+    pub(crate) fn has_money_v4(&self) -> bool {
+        self.has_entries_v4() || !self.charges.is_empty() || self.decision_v4().is_some()
+    }
 }
 
 /// Returns the part of a refund that the earlier release took for a returned overpayment.
@@ -205,8 +203,9 @@ fn question_fact(entry: &Entry) -> Option<Fact> {
     Some(implied_fact(FactKind::Doubted { entry: id, doubt }))
 }
 
-impl Invoice {
-    pub(crate) fn has_money_v4(&self) -> bool {
-        self.has_entries_v4() || !self.charges.is_empty() || self.decision_v4().is_some()
+fn fact_while(status: InvoiceStatus, kind: FactKind) -> Fact {
+    Fact {
+        status,
+        ..implied_fact(kind)
     }
 }

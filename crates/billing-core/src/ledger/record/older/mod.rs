@@ -1,4 +1,5 @@
-//! Reads the records of earlier releases in today's terms. Changes nothing. A new invoice needs none of it.
+//! Reads the records of earlier releases in today's terms. Changes nothing. A new invoice needs
+//! none of it.
 //!
 //! This file reads those of releases 1 to 3, `balance.rs` computes the sums of release 4, and
 //! `journal.rs` says the same as a journal.
@@ -13,8 +14,8 @@ use billing_types::{AttemptNumber, EntryKind, Owner, ReviewReason, Stated};
 use super::state::{Charge, Invoice, Phase};
 
 impl Invoice {
-    /// Guards each way into both `older/` folders, so that every test proves that a new invoice takes
-    /// none. Only a row's invoice may: it is read as in release 4 until its first fact.
+    /// Guards each way into both `older/` folders, so that every test proves that a new invoice
+    /// takes none. Only a row's invoice may: it is read as in release 4 until its first fact.
     #[track_caller]
     pub(crate) fn assert_is_older(&self) {
         debug_assert!(

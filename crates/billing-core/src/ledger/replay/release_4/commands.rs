@@ -181,7 +181,7 @@ pub(super) fn mark_paid_v4(
 }
 
 /// Cancels an invoice, even while an attempt is open. Refused while the attempt is `Closing`:
-/// declined, but not proven final. Without an attempt to withdraw, refuses what `cancel`
+/// declined, but not proven final. Without an attempt to withdraw, refuses what `cancel_v4`
 /// refuses.
 ///
 /// If no payment can still succeed, the invoice is CANCELLED at once. Otherwise the attempt is
@@ -352,7 +352,7 @@ pub(super) fn cancel_debt_v4(ledger: &mut Ledger, debt: &CancelDebt) -> Result<R
     })
 }
 
-/// Like `takes_request`, with that limit.
+/// Like `takes_request`, and refuses an invoice after [`REQUEST_DECLINES_MAX`] retries.
 pub(crate) fn takes_request_v4(
     ledger: &Ledger,
     request: &RequestCharge,

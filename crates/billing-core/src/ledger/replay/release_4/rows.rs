@@ -49,7 +49,7 @@ pub(super) fn report_row_v4(ledger: &mut Ledger, report: &ReportRow) -> Result<R
 }
 
 /// Stores what the row of a submitted invoice shows. Ignores a report that changes nothing, and
-/// most reports of a PAID invoice: see `ignores`.
+/// most reports of a PAID invoice: see `ignores_v4`.
 ///
 /// If the report can change the amount due, marks for review the payments that the row may or
 /// may not count, audits the change, and lets the balance decide the status. That may withdraw

@@ -5,7 +5,7 @@
 //! payment method and its declines. It is not an order in a shop. See
 //! docs/stripe/internals/orders.md.
 //!
-//! - `requests.rs` decides when a request gets an attempt.
+//! - `requests.rs` stores a request, and decides when it gets an attempt.
 //! - `declines.rs` has the retry schedule.
 //! - `customer_attempts.rs` lets the customer pay in the browser.
 

@@ -1,4 +1,4 @@
-//! Decides when an application's charge request gets an attempt, and answers it after that attempt.
+//! Stores an application's charge request, and decides when it gets an attempt.
 
 use billing_leases::Attempt;
 use billing_types::extension::InvoiceExtension;

@@ -1,11 +1,28 @@
-//! Says when a row without a total needs one, and which excess the ledger would have to guess. Changes
-//! nothing.
+//! Says when a row without a total needs one, and which excess the ledger would have to guess.
+//! Changes nothing.
 
 use billing_account::{Account, Book, Line, keeps_nothing};
 use billing_types::{Doubt, EntryKind, Fact, FactKind, Origin, rule};
 
 use crate::ledger::money::takes_totals;
 use crate::ledger::record::{Context, Invoice};
+
+/// Whether the invoice's row has no total, and a history that is not plain. An invoice that was
+/// settled before the upgrade needs none until its journal grows.
+pub(crate) fn needs_total(cx: &Context, invoice: &Invoice, account: &Account) -> bool {
+    let Some(since) = cx.extension.totals_since else {
+        return false;
+    };
+    let journal = invoice.journal();
+    let changed_at = journal.last().and_then(Fact::recorded_at);
+    // Once a worker has asked for the total, the ledger no longer follows the remainder.
+    let was_asked = invoice.lacks_total(account) && !invoice.has_read_sums();
+    account.row.is_some()
+        && !keeps_nothing(&account.book)
+        && (!invoice.is_settled() || changed_at >= Some(since))
+        && (was_asked || !is_plain(&journal, account))
+        && rule!(OnlyPlainHistoryRuns)
+}
 
 /// Whether a row's remainder is enough to know its debt. It is not once money has gone back or was
 /// taken back, because the remainder does not say whether the table knows of that.
@@ -91,7 +108,8 @@ fn is_plain(journal: &[Fact], account: &Account) -> bool {
 }
 
 /// Whether a loss has left money due, while the closed row lists a new payment that the ledger
-/// lacks. For example, a bank takes our 80 back, and the customer transfers 80 before the next scan.
+/// lacks. For example, a bank takes our 80 back, and the customer transfers 80 before the next
+/// scan.
 fn may_have_paid_loss(account: &Account) -> bool {
     let has_new_payment = account.row().is_some_and(|row| {
         let mut listed = row.closed_by.iter().flatten();
@@ -118,23 +136,6 @@ fn is_loss_of_our_only_payment(book: &Book, position: usize) -> bool {
 /// between two scans looks like one.
 pub(crate) fn guesses_excess(account: &Account) -> bool {
     account.row.is_some() && !keeps_nothing(&account.book)
-}
-
-/// Whether the invoice's row has no total, and a history that is not plain. An invoice that was
-/// settled before the upgrade needs none until its journal grows.
-pub(crate) fn needs_total(cx: &Context, invoice: &Invoice, account: &Account) -> bool {
-    let Some(since) = cx.extension.totals_since else {
-        return false;
-    };
-    let journal = invoice.journal();
-    let changed_at = journal.last().and_then(Fact::recorded_at);
-    // Once a worker has asked for the total, the ledger no longer follows the remainder.
-    let was_asked = invoice.lacks_total(account) && !invoice.has_read_sums();
-    account.row.is_some()
-        && !keeps_nothing(&account.book)
-        && (!invoice.is_settled() || changed_at >= Some(since))
-        && (was_asked || !is_plain(&journal, account))
-        && rule!(OnlyPlainHistoryRuns)
 }
 
 pub(crate) fn hides_excess(cx: &Context, account: &Account) -> bool {

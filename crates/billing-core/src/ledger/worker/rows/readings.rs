@@ -1,5 +1,5 @@
-//! Keeps a row and its invoice in step: takes a worker's reading of the row or a person's total, and
-//! notes whether the two books agree. See docs/stripe/internals/totals.md.
+//! Keeps a row and its invoice in step: takes a worker's reading of the row or a person's total,
+//! and notes whether the two books agree. See docs/stripe/internals/totals.md.
 //!
 //! The journal has the total that counts. The newest reading stands beside it. Where that reading
 //! would make more owed, it is a *rise*, and waits for an operator.

@@ -1,4 +1,4 @@
-//! Follows the invoices that come from a user's database table, which is called their source.
+//! Follows the rows that give only what is open, and registers their table, called a *source*.
 //!
 //! A worker reports each row: its open amount, and the payments that it *counts*, which means that
 //! the table has already taken them into account. A report that says something new is a fact of the
@@ -19,80 +19,6 @@ use crate::ledger::money::{
     check_owner, check_room, is_untouched, new_fact,
 };
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, UNCHANGED};
-
-/// Refuses a report that lists more than [`ENTRIES_MAX`] payments.
-pub(crate) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
-    if report.counted.len() > ENTRIES_MAX {
-        return Err(invalid("counted_payment_ids", "at most 64 ids"));
-    }
-    Ok(())
-}
-
-/// Returns the ids that the report counts, in order and each once.
-pub(super) fn counted_ids(report: &ReportRow) -> Vec<Reference> {
-    let mut counted = report.counted.clone();
-    counted.sort_unstable();
-    counted.dedup();
-    counted
-}
-
-/// Whether a worker has last registered this source with the query `payments`.
-pub(crate) fn has_payments_query(cx: &Context, source: &SourceId) -> bool {
-    let names = cx.extension.sources_with_payments.as_deref();
-    names.unwrap_or_default().contains(source)
-}
-
-/// Registers a source, and notes whether it has the query `payments`.
-pub(crate) fn register_source(
-    cx: &mut Context,
-    register: &RegisterSource,
-    lists_payments: bool,
-) -> Result<Reply, Rejection> {
-    let reply = tie_name_to_table(cx, register)?;
-    let name = &register.source.name;
-    if has_payments_query(cx, name) != lists_payments {
-        let mut names = cx
-            .extension
-            .sources_with_payments
-            .take()
-            .unwrap_or_default();
-        names.retain(|known| known != name);
-        if lists_payments {
-            names.push(name.clone());
-        }
-        cx.extension.sources_with_payments = (!names.is_empty()).then_some(names);
-    }
-    Ok(reply)
-}
-
-/// Ties the name of a source to a table. Refuses a name that belongs to another table, unless
-/// the command names that table as the one to replace. Also refuses more than [`SOURCES_MAX`]
-/// names. A repeat changes nothing.
-fn tie_name_to_table(cx: &mut Context, register: &RegisterSource) -> Result<Reply, Rejection> {
-    let new = &register.source;
-    let is_named = |reference: &Reference| {
-        *reference == new.identity || Some(reference) == register.replaces_identity.as_ref()
-    };
-    let sources = cx.extension.sources.as_deref().unwrap_or_default();
-    match sources.iter().find(|known| known.name == new.name) {
-        Some(known) if known == new => return Ok(Reply::Done),
-        Some(known) if !is_named(&known.identity) => {
-            let bound = format!("{}, to which this name belongs", known.identity);
-            return Err(invalid("identity", bound));
-        }
-        None if sources.len() >= SOURCES_MAX => {
-            return Err(invalid("source", "one of at most 256 names"));
-        }
-        Some(_) | None => {}
-    }
-    let sources = cx.extension.sources.get_or_insert_default();
-    sources.retain(|known| known.name != new.name);
-    sources.push(new.clone());
-    let source = new.name.clone();
-    let identity = new.identity.clone();
-    cx.append_ledger_audit(AuditEvent::SourceRegistered { source, identity });
-    Ok(Reply::Done)
-}
 
 /// Creates or corrects the invoice of a row, and stores what the row shows now. Refuses an
 /// invoice that belongs to an application or to another table. The table becomes the owner, and
@@ -139,16 +65,6 @@ pub(crate) fn report_row(
         invoice.adopt(Owner::Source);
     }
     Ok(reply)
-}
-
-/// Whether the invoice was reported under the former name of this source.
-pub(crate) fn has_renamed(cx: &Context, source: &SourceId, invoice: &Invoice) -> bool {
-    let reported = invoice.extension.row.as_ref().map(|row| &row.source);
-    cx.extension
-        .sources
-        .iter()
-        .flatten()
-        .any(|registered| registered.name == *source && registered.former_name.as_ref() == reported)
 }
 
 /// Stores what the row of a submitted invoice shows. Ignores a report that changes nothing, and
@@ -234,17 +150,6 @@ fn ignores(cx: &Context, invoice: &Invoice, row: &Row) -> bool {
     !(is_overpaid || asks_for_loss)
 }
 
-/// Refuses the report of another table than the invoice's.
-pub(crate) fn check_source(invoice: &Invoice, source: &SourceId) -> Result<(), Rejection> {
-    match invoice.extension.row.as_ref().map(|row| &row.source) {
-        Some(own) if own != source => Err(invalid(
-            "source",
-            format!("{own}, the table of this invoice"),
-        )),
-        Some(_) | None => Ok(()),
-    }
-}
-
 /// Whether the report's amount is only what remains open, and so must not replace the debt.
 /// That holds for a closed row, and once the invoice has an attempt or an entry. For example,
 /// after an attempt for 80, a row of 50 may count a payment of 30.
@@ -305,8 +210,103 @@ pub(crate) fn row_after(invoice: &Invoice, report: &ReportRow, now: WallTime) ->
     }
 }
 
-/// Refuses the report of an open row earlier still. A row that gains a late fee every day must
-/// leave room for its payment or its cancellation.
+/// Returns the ids that the report counts, in order and each once.
+pub(super) fn counted_ids(report: &ReportRow) -> Vec<Reference> {
+    let mut counted = report.counted.clone();
+    counted.sort_unstable();
+    counted.dedup();
+    counted
+}
+
+/// Refuses a report that lists more than [`ENTRIES_MAX`] payments.
+pub(crate) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
+    if report.counted.len() > ENTRIES_MAX {
+        return Err(invalid("counted_payment_ids", "at most 64 ids"));
+    }
+    Ok(())
+}
+
+/// Refuses the report of an open row before `check_room` would. A row that gains a late fee every
+/// day must leave room for its payment or its cancellation.
 pub(super) fn check_room_for_row(invoice: &Invoice) -> Result<(), Rejection> {
     check_facts(invoice, FACTS_MAX - FACTS_RESERVED - FACTS_RESERVED / 2)
+}
+
+/// Refuses the report of another table than the invoice's.
+pub(crate) fn check_source(invoice: &Invoice, source: &SourceId) -> Result<(), Rejection> {
+    match invoice.extension.row.as_ref().map(|row| &row.source) {
+        Some(own) if own != source => Err(invalid(
+            "source",
+            format!("{own}, the table of this invoice"),
+        )),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Whether the invoice was reported under the former name of this source.
+pub(crate) fn has_renamed(cx: &Context, source: &SourceId, invoice: &Invoice) -> bool {
+    let reported = invoice.extension.row.as_ref().map(|row| &row.source);
+    cx.extension
+        .sources
+        .iter()
+        .flatten()
+        .any(|registered| registered.name == *source && registered.former_name.as_ref() == reported)
+}
+
+/// Registers a source, and notes whether it has the query `payments`.
+pub(crate) fn register_source(
+    cx: &mut Context,
+    register: &RegisterSource,
+    lists_payments: bool,
+) -> Result<Reply, Rejection> {
+    let reply = tie_name_to_table(cx, register)?;
+    let name = &register.source.name;
+    if has_payments_query(cx, name) != lists_payments {
+        let mut names = cx
+            .extension
+            .sources_with_payments
+            .take()
+            .unwrap_or_default();
+        names.retain(|known| known != name);
+        if lists_payments {
+            names.push(name.clone());
+        }
+        cx.extension.sources_with_payments = (!names.is_empty()).then_some(names);
+    }
+    Ok(reply)
+}
+
+/// Ties the name of a source to a table. Refuses a name that belongs to another table, unless
+/// the command names that table as the one to replace. Also refuses more than [`SOURCES_MAX`]
+/// names. A repeat changes nothing.
+fn tie_name_to_table(cx: &mut Context, register: &RegisterSource) -> Result<Reply, Rejection> {
+    let new = &register.source;
+    let is_named = |reference: &Reference| {
+        *reference == new.identity || Some(reference) == register.replaces_identity.as_ref()
+    };
+    let sources = cx.extension.sources.as_deref().unwrap_or_default();
+    match sources.iter().find(|known| known.name == new.name) {
+        Some(known) if known == new => return Ok(Reply::Done),
+        Some(known) if !is_named(&known.identity) => {
+            let bound = format!("{}, to which this name belongs", known.identity);
+            return Err(invalid("identity", bound));
+        }
+        None if sources.len() >= SOURCES_MAX => {
+            return Err(invalid("source", "one of at most 256 names"));
+        }
+        Some(_) | None => {}
+    }
+    let sources = cx.extension.sources.get_or_insert_default();
+    sources.retain(|known| known.name != new.name);
+    sources.push(new.clone());
+    let source = new.name.clone();
+    let identity = new.identity.clone();
+    cx.append_ledger_audit(AuditEvent::SourceRegistered { source, identity });
+    Ok(Reply::Done)
+}
+
+/// Whether a worker has last registered this source with the query `payments`.
+pub(crate) fn has_payments_query(cx: &Context, source: &SourceId) -> bool {
+    let names = cx.extension.sources_with_payments.as_deref();
+    names.unwrap_or_default().contains(source)
 }
