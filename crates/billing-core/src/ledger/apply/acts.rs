@@ -12,9 +12,9 @@ use crate::ledger::money::{
     accept_new_rules, cancel_debt, correct_entry, explain_refund, undo_action,
 };
 use crate::ledger::operator::{
-    check_failed_refunds, check_late_return, resolve_charge, resolve_on,
+    clear_failed_refunds, clear_late_return, resolve_charge, resolve_on,
 };
-use crate::ledger::own_charge::{answer_entry, check_look_up, give_up, reopen};
+use crate::ledger::own_charge::{answer_entry, clear_lost_attempts, give_up, reopen};
 use crate::ledger::record::{ActContext, Context, Invoice, InvoiceHandle};
 use crate::ledger::worker::{accept_repeats, accept_rise, confirm_due, state_total};
 
@@ -83,9 +83,9 @@ impl Ledger {
             Action::Defer { deferral, .. } => {
                 self.decide(id, |cx, invoice| defer(cx, invoice, deferral.as_ref()))
             }
-            Action::CheckFailedRefunds { .. } => self.decide(id, check_failed_refunds),
-            Action::CheckLookUp { .. } => self.decide(id, check_look_up),
-            Action::CheckLateReturn { .. } => self.decide(id, check_late_return),
+            Action::CheckFailedRefunds { .. } => self.decide(id, clear_failed_refunds),
+            Action::CheckLookUp { .. } => self.decide(id, clear_lost_attempts),
+            Action::CheckLateReturn { .. } => self.decide(id, clear_late_return),
             Action::GiveUp { amount, .. } => {
                 self.decide(id, |cx, invoice| give_up(cx, invoice, *amount))
             }

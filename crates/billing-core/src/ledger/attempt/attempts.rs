@@ -259,7 +259,7 @@ pub(crate) fn check_key(
 }
 
 /// Builds the refusal of a command on an attempt whose key may not be sent any more.
-pub(crate) fn closing(cx: &Context, invoice: &Invoice, attempt: &Attempt) -> Rejection {
+pub(crate) fn closing_refusal(cx: &Context, invoice: &Invoice, attempt: &Attempt) -> Rejection {
     Rejection::Closing {
         invoice: invoice.id.clone(),
         number: attempt.number,

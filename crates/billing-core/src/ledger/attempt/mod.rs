@@ -21,8 +21,8 @@ mod unsent;
 
 pub(super) use attempts::{
     MANUAL, add_open_attempt, allows_mode, check_charges_allowed, check_key, check_not_paused,
-    check_own_charges_allowed, closing, note_mode, open_attempt, open_attempt_view, own_key,
-    own_look_up_in_ms, take_over,
+    check_own_charges_allowed, closing_refusal, note_mode, open_attempt, open_attempt_view,
+    own_key, own_look_up_in_ms, take_over,
 };
 pub(super) use causes::{cause_of_code, decline_cause};
 pub(super) use ends::{

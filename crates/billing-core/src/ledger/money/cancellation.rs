@@ -15,8 +15,8 @@ use super::one_sum::adopt_one_sum;
 use super::status::{MoneyChangeCause, decide_status, review_reason, suspend_schedule};
 use super::waivers::{asks_about_cancellation, give_up_with_cancellation};
 use crate::ledger::attempt::{
-    awaits_look_up_to_cancel, check_not_charged, close_object, closing, review_if_unanswered,
-    withdraw_unsent,
+    awaits_look_up_to_cancel, check_not_charged, close_object, closing_refusal,
+    review_if_unanswered, withdraw_unsent,
 };
 use crate::ledger::lease::end_lease_by_command;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
@@ -120,7 +120,7 @@ pub(crate) fn withdraw_invoice(
         | AttemptState::Settled
         | AttemptState::Declined
         | AttemptState::Cancelled => {
-            return Err(closing(cx, invoice, attempt));
+            return Err(closing_refusal(cx, invoice, attempt));
         }
     }
     open_journal(invoice.change());

@@ -119,7 +119,7 @@ pub(crate) fn suspect_reversal(invoice: &mut InvoiceHandle, id: &Reference, reve
 }
 
 /// Returns the entries of this kind and amount that count.
-pub(crate) fn twins(
+pub(crate) fn twin_entries(
     account: &Account,
     kind: BackKind,
     amount: AmountMinor,
@@ -141,7 +141,7 @@ fn typed_twin<'a>(account: &'a Account, line: &'a Line) -> Option<&'a Line> {
         .book
         .counted()
         .filter(|other| line.is_dispute() && other.kind() == line.kind());
-    let twin = twins(account, kind, line.posting.amount?)
+    let twin = twin_entries(account, kind, line.posting.amount?)
         .chain(returns)
         .filter(|twin| twin.is_typed(account) != is_typed)
         // Each of two typed refunds may have its own news.

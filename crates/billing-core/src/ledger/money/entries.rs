@@ -15,7 +15,7 @@ use super::early_entries::predates_open_amount;
 use super::journal::{
     append_fact, audit_entry, check_entry_limit, check_room, new_fact, note_money_in, posting_of,
 };
-use super::returns::{count_again, record_return, verify};
+use super::returns::{count_again, record_return, verify_entry};
 use super::second_ids::{
     asks_about_second_id, has_own_payment, id_of_own_payment, record_second_id, with_recorded_ids,
 };
@@ -258,7 +258,7 @@ fn repeat_money_in(
         .currency
         .is_none_or(|paid| Some(paid) == invoice.currency());
     if let Some(line) = line.filter(|line| line.counts && payment.kind == EntryKind::Payment) {
-        verify(
+        verify_entry(
             cx,
             invoice,
             account,

@@ -62,7 +62,7 @@ pub(super) use decisions::{
 pub(super) use doubts::{
     BackKind, Direction, check_news_recorded, dates_of_return, direction_of, doubt_money_back,
     doubt_unclear_reversal, has_assumed_date, has_money_back_of, kind_of_money_back,
-    open_unrecorded_news, store_return_dates, suspect_reversal, twins,
+    open_unrecorded_news, store_return_dates, suspect_reversal, twin_entries,
 };
 pub(super) use entries::{
     check_entry, doubt_after_lowering, mark_paid, record_doubted_money_in, record_entry,
@@ -82,7 +82,9 @@ pub(super) use older::status::{
 pub(super) use one_sum::is_read_alike;
 pub(super) use payers::{count_payment, has_payer, is_new_of_other_customer, paid_by};
 pub(super) use requeue::{audit_rise, requeue_invoice, retry_invoice};
-pub(super) use returns::{count_again, dispute_stage, payment_of, record_return, reverse, verify};
+pub(super) use returns::{
+    count_again, dispute_stage, payment_of, record_return, reverse_entry, verify_entry,
+};
 pub(super) use second_ids::{asks_about_second_id, derived_id};
 pub(super) use status::{MoneyChangeCause, decide_by_balance, needs_review, review_reason};
 pub(super) use unchecked::{note_payments_checked, note_unchecked_from, note_unchecked_payment};

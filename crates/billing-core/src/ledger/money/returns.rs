@@ -31,7 +31,7 @@ pub(crate) fn record_return(
     };
     match account.book.line(&record.id) {
         Some(known) if *known.kind() == record.kind => {
-            verify(cx, invoice, &account, known, record.amount);
+            verify_entry(cx, invoice, &account, known, record.amount);
             return invoice.status_reply();
         }
         Some(known) => {
@@ -110,7 +110,7 @@ pub(crate) fn record_return(
 ///
 /// A transfer with another amount raises a question instead, once. It may be a slip, or the
 /// operator has typed one payment in parts on several invoices.
-pub(crate) fn verify(
+pub(crate) fn verify_entry(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
     account: &Account,
@@ -174,7 +174,7 @@ pub(crate) fn count_again(cx: &mut Context, invoice: &mut InvoiceHandle, shown: 
 
 /// Records that the provider has taken an entry back, even if the ledger has not heard of that
 /// entry yet.
-pub(crate) fn reverse(
+pub(crate) fn reverse_entry(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
     account: &Account,

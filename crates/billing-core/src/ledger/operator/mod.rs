@@ -214,7 +214,7 @@ fn audit_resolved(
 }
 
 /// Notes that a person has checked the failed refunds. Changes nothing without one.
-pub(crate) fn check_failed_refunds(
+pub(crate) fn clear_failed_refunds(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
 ) -> Result<Reply, Rejection> {
@@ -226,7 +226,7 @@ pub(crate) fn check_failed_refunds(
 }
 
 /// Gives up a late return, or the open sum of an own invoice. Changes nothing without either.
-pub(crate) fn check_late_return(
+pub(crate) fn clear_late_return(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
 ) -> Result<Reply, Rejection> {

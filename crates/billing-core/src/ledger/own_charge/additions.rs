@@ -44,7 +44,7 @@ pub(super) fn failed_payment_article(cx: &Context) -> &'static str {
 
 /// Whether the journal has this return or refund of the payment, by the rule of release 7. Refuses
 /// the id of any other entry, and another amount than the recorded one.
-pub(super) fn has_money_back(
+pub(super) fn is_repeat_in_release_7(
     invoice: &Invoice,
     payment: &Reference,
     back: &MoneyBack,

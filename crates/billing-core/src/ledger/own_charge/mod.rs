@@ -12,13 +12,13 @@
 //!
 //! - `state.rs` says why a caller gets no permission and which invoices are own ones, and
 //!   `next_call.rs` when to ask again.
-//! - `attempt_end.rs` ends an attempt that has not charged.
+//! - `no_charge.rs` ends an attempt that has not charged.
 //! - `additions.rs` has what releases 6 and 7 do differently.
 
 mod additions;
-mod attempt_end;
 mod invoice;
 mod next_call;
+mod no_charge;
 mod payment;
 mod permission;
 mod state;
@@ -40,6 +40,6 @@ pub(super) use permission::debt::take_debt;
 pub(super) use permission::finish::{
     finish_own_charge, resolve_own_not_charged, take_permission_back,
 };
-pub(super) use permission::look_up::{answer_look_up, check_look_up, resolve_by_export};
+pub(super) use permission::look_up::{answer_look_up, clear_lost_attempts, resolve_by_export};
 pub(super) use permission::request::Begin;
 pub(super) use state::{check_is_own, own_refusal};

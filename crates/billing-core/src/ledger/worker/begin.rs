@@ -11,7 +11,8 @@ use super::terms::{
     check_no_own_charges, check_object_account, check_order_account, check_same_terms, wrong_terms,
 };
 use crate::ledger::attempt::{
-    MANUAL, allows_mode, check_charges_allowed, check_not_paused, closing, open_attempt, take_over,
+    MANUAL, allows_mode, check_charges_allowed, check_not_paused, closing_refusal, open_attempt,
+    take_over,
 };
 use crate::ledger::lease::lease_refusal;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, ProviderObject};
@@ -70,7 +71,9 @@ pub(crate) fn begin_attempt(
         {
             take_over(cx, invoice, begin)
         }
-        Some(attempt) if attempt.state != AttemptState::Open => Err(closing(cx, invoice, attempt)),
+        Some(attempt) if attempt.state != AttemptState::Open => {
+            Err(closing_refusal(cx, invoice, attempt))
+        }
         Some(_) if next_try_in_ms > 0 => Err(not_due(next_try_in_ms)),
         Some(_) if !rule!(TakeOverKeepsKey) => {
             invoice.change().slot.sabotage_attempt();
@@ -174,7 +177,7 @@ pub(crate) fn attach_object(
     let terms = match (&attempt.terms, attempt.state) {
         (Some(terms), AttemptState::Open) => Arc::clone(terms),
         (_, _) => {
-            return Err(closing(cx, invoice, attempt));
+            return Err(closing_refusal(cx, invoice, attempt));
         }
     };
     if invoice

@@ -9,7 +9,7 @@ use billing_types::{
 
 use crate::ledger::money::{
     MoneyChangeCause, append_fact, audit_correction, change_money, check_entry_limit, check_room,
-    dispute_stage, payment_of, reverse,
+    dispute_stage, payment_of, reverse_entry,
 };
 use crate::ledger::record::{Context, InvoiceHandle};
 
@@ -46,7 +46,7 @@ pub(crate) fn report_on_payment(
             ));
         }
         PaymentNews::DisputeWon { .. } | PaymentNews::RefundFailed { .. } | PaymentNews::Failed => {
-            reverse(cx, invoice, &account, report)?
+            reverse_entry(cx, invoice, &account, report)?
         }
     }
     invoice.status_reply()

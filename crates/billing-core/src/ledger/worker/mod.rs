@@ -3,14 +3,14 @@
 //!
 //! - `begin.rs` begins and continues a gate's attempts, and `terms.rs` checks their terms.
 //! - `settle.rs` records their outcomes.
-//! - `corrections.rs` postpones an invoice, and forgets a lost provider object.
+//! - `holds.rs` postpones an invoice, and forgets a lost provider object.
 //! - `disputes.rs`, `payers.rs` and `lost_changes.rs` record what a worker finds at the provider.
 //! - `new_method.rs` and `repeats.rs` follow a new payment method and a repeated call.
 //! - `orders/` serves the worker's HTTP API, and `rows/` a user's table.
 
 mod begin;
-mod corrections;
 mod disputes;
+mod holds;
 mod lost_changes;
 mod new_method;
 mod orders;
@@ -21,8 +21,8 @@ mod settle;
 mod terms;
 
 pub(super) use begin::{attach_object, begin_attempt};
-pub(super) use corrections::{forget_object, hold_invoice, postpone_invoice};
 pub(super) use disputes::{lower_dispute, report_dispute_stage, report_on_payment};
+pub(super) use holds::{forget_object, hold_invoice, postpone_invoice};
 pub(super) use lost_changes::{confirm_due, report_lost_change};
 pub(super) use new_method::{awaits_new_method, retry_with_new_method};
 pub(super) use orders::customer_attempts::open_customer_attempt;

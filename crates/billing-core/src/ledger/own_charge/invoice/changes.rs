@@ -12,8 +12,8 @@ use super::waivers::was_reopened;
 use crate::digest::{Tag, digest};
 use crate::ledger::collection::{Note, needs_person, store_note};
 use crate::ledger::money::{cancel_debt, check_news_recorded, record_early, retry_invoice};
-use crate::ledger::own_charge::attempt_end::await_next_call;
 use crate::ledger::own_charge::next_call::with_next_call;
+use crate::ledger::own_charge::no_charge::await_next_call;
 use crate::ledger::own_charge::state::{check_is_own, give_to_application, own_state};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 

@@ -11,7 +11,7 @@ use crate::ledger::money::{
     MoneyChangeCause, append_fact, change_money, check_room, needs_review, new_fact,
     requeue_invoice, waiver,
 };
-use crate::ledger::own_charge::attempt_end::await_next_call;
+use crate::ledger::own_charge::no_charge::await_next_call;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// What an operator's "charged" does for a payment that counts already.

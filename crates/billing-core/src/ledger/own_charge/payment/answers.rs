@@ -40,7 +40,7 @@ pub(crate) fn answer_entry(
         EntryAnswer::SameAs(other) => join_payments(cx, invoice, entry, other)?,
         EntryAnswer::Stands => confirm_entry(cx, invoice, entry)?,
         EntryAnswer::Reversed => answer_direction(cx, invoice, entry, Direction::Reversed)?,
-        EntryAnswer::NewsChecked => check_unrecorded_news(cx, invoice, entry)?,
+        EntryAnswer::NewsChecked => clear_unrecorded_news(cx, invoice, entry)?,
     }
     invoice.status_reply()
 }
@@ -110,7 +110,7 @@ fn answer_direction(
     follow_return_dates(cx, invoice, id, None, None)
 }
 
-fn check_unrecorded_news(
+fn clear_unrecorded_news(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
     id: &Reference,

@@ -17,10 +17,10 @@ use super::tracked::{
     Order, Report, entry_of, holds_entry, is_unresolved, loss_of, order_of, track_payment,
 };
 use crate::ledger::money::{
-    BackKind, Direction, direction_of, has_money_back_of, kind_of_money_back, record_return, twins,
-    verify,
+    BackKind, Direction, direction_of, has_money_back_of, kind_of_money_back, record_return,
+    twin_entries, verify_entry,
 };
-use crate::ledger::own_charge::additions::has_money_back;
+use crate::ledger::own_charge::additions::is_repeat_in_release_7;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Records a return or a refund. Refuses the id of any other entry, and a repeat with another
@@ -33,7 +33,7 @@ pub(super) fn record_money_back(
     kind: BackKind,
 ) -> Result<(), Rejection> {
     if !cx.has(Addition::LaterNews) {
-        if has_money_back(invoice, report.payment, back, kind)? {
+        if is_repeat_in_release_7(invoice, report.payment, back, kind)? {
             return Ok(());
         }
         return add_money_back(cx, invoice, report, back, kind);
@@ -52,7 +52,7 @@ pub(super) fn record_money_back(
         claim_returned_payment(cx, invoice, number, report.payment);
     }
     match known {
-        Some(line) => verify(cx, invoice, &account, line, Some(back.amount)),
+        Some(line) => verify_entry(cx, invoice, &account, line, Some(back.amount)),
         None => add_money_back(cx, invoice, report, back, kind)?,
     }
     if is_newer || known.is_none() {
@@ -90,7 +90,7 @@ fn add_money_back(
     // A further return of a payment that is all lost belongs to a second presentation, unless it
     // is the one that a person has typed.
     let may_be_typed = cx.has(Addition::LaterNews)
-        && twins(&account, kind, back.amount).any(|twin| twin.is_typed(&account));
+        && twin_entries(&account, kind, back.amount).any(|twin| twin.is_typed(&account));
     let is_presented_again = is_return && is_all_lost && !may_be_typed && !is_reversed;
     let brings_success = line.is_none() || is_presented_again;
     if brings_success {

@@ -13,7 +13,7 @@ use super::tracked::{attempt_of, loss_of, unnamed_payment_of};
 use crate::ledger::attempt::{ReportedAttempt, own_key};
 use crate::ledger::money::{derived_id, posting_of, record_doubted_money_in};
 use crate::ledger::own_charge::additions::stored_doubt;
-use crate::ledger::own_charge::attempt_end::contradict_person;
+use crate::ledger::own_charge::no_charge::contradict_person;
 use crate::ledger::own_charge::permission::unsent::has_former_payer;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 

@@ -14,9 +14,7 @@ use super::tracked::{
 };
 use crate::ledger::attempt::{NextAttempt, close_invoice, keep_wait, record_decline};
 use crate::ledger::own_charge::additions::failed_payment_article;
-use crate::ledger::own_charge::attempt_end::{
-    await_next_call, end_own_attempt, next_after_decline,
-};
+use crate::ledger::own_charge::no_charge::{await_next_call, end_own_attempt, next_after_decline};
 use crate::ledger::own_charge::state::{give_to_application, is_key_honoured};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 

@@ -17,8 +17,8 @@ use super::success::record_implied_success;
 use super::tracked::{Report, Source, entry_of, holds_entry, note_date};
 use crate::ledger::money::{
     BackKind, Direction, MoneyChangeCause, append_by_ledger, change_money, count_again,
-    dates_of_return, direction_of, doubt_money_back, has_assumed_date, kind_of_money_back, reverse,
-    store_return_dates, suspect_reversal,
+    dates_of_return, direction_of, doubt_money_back, has_assumed_date, kind_of_money_back,
+    reverse_entry, store_return_dates, suspect_reversal,
 };
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
@@ -180,7 +180,7 @@ pub(super) fn reverse_money_back(
         news,
         at: reversed.map(TimeRange::middle),
     };
-    reverse(cx, invoice, &account, &report)?;
+    reverse_entry(cx, invoice, &account, &report)?;
     if !matches!(kind, EntryKind::Dispute { .. }) {
         return Ok(());
     }

@@ -17,7 +17,7 @@ use crate::ledger::attempt::{
     NextAttempt, check_key, keep_wait, own_key, own_look_up_in_ms, record_decline,
 };
 use crate::ledger::lease::{end_lease_by_command, held_by_other};
-use crate::ledger::own_charge::attempt_end::{
+use crate::ledger::own_charge::no_charge::{
     contradict_person, end_by_person, end_own_attempt, next_after_decline,
 };
 use crate::ledger::own_charge::payment::life_cycle::record_status;

@@ -13,7 +13,7 @@ use super::request::Begin;
 use crate::digest::{Tag, digest};
 use crate::ledger::attempt::{NextAttempt, ReportedAttempt, check_key, put_in_review};
 use crate::ledger::lease::held_by_other;
-use crate::ledger::own_charge::attempt_end::{end_by_person, end_own_attempt};
+use crate::ledger::own_charge::no_charge::{end_by_person, end_own_attempt};
 use crate::ledger::own_charge::payment::life_cycle::record_status;
 use crate::ledger::own_charge::payment::outcome::{id_of, record_attempts_payment};
 use crate::ledger::own_charge::payment::pending::keep_final_failure;
@@ -281,7 +281,7 @@ fn end_lost_attempt(cx: &mut Context, invoice: &mut InvoiceHandle, asked_at: Clu
 
 /// Notes a person's word that the provider has no payment which the look-ups have missed.
 /// A FAILED invoice stays FAILED. Changes nothing unless the ledger asks.
-pub(crate) fn check_look_up(
+pub(crate) fn clear_lost_attempts(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
 ) -> Result<Reply, Rejection> {

@@ -17,7 +17,7 @@ use super::entries::{
 use super::rebalance::{cancel_rest_v4, change_money_v4};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::{
-    ReportedAttempt, check_not_charged, close_object, closing, review_if_unanswered,
+    ReportedAttempt, check_not_charged, close_object, closing_refusal, review_if_unanswered,
 };
 use crate::ledger::lease::{end_lease_by_command, held_by_other};
 use crate::ledger::money::{
@@ -215,7 +215,7 @@ pub(super) fn withdraw_invoice_v4(
         | AttemptState::Settled
         | AttemptState::Declined
         | AttemptState::Cancelled => {
-            return Err(closing(cx, invoice, attempt));
+            return Err(closing_refusal(cx, invoice, attempt));
         }
     }
     invoice.change().slot.withdraw();

@@ -3,8 +3,8 @@
 //! `tests/released/shop_logs_4.xz` and `replayed_stories.txt` pin it.
 //!
 //! A function's name ends in `_v4`. Without a comment, it has the job of today's function with that
-//! name. Release 3 differs where they ask `is_of_release_3` or for an `Addition`, and in
-//! `release_3.rs`.
+//! name. Where that has the same effect, such as `follows_row`, they call it. Release 3 differs where
+//! they ask `is_of_release_3` or for an `Addition`, and in `release_3.rs`.
 
 mod awaited;
 mod cancellation;

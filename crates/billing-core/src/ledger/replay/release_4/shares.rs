@@ -23,10 +23,8 @@ use super::follow_ups::change_sharing_v4;
 use super::rebalance::change_money_v4;
 use crate::ledger::Ledger;
 use crate::ledger::money::MoneyChangeCauseV4;
+use crate::ledger::record::RecordedPayment;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
-
-/// The invoice on which a payment is recorded, and the payment's id.
-type RecordedPayment = (InvoiceId, Reference);
 
 pub(super) fn record_money_v4(
     ledger: &mut Ledger,
