@@ -3,7 +3,7 @@
 use billing_core::*;
 
 use super::leases::doubt_backoff;
-use super::refusals::invalid;
+use super::refusals::invalid_field;
 use super::{Answer, Ended, Expected, Lease, LeaseEnd, Model, Session};
 
 impl Model {
