@@ -5,7 +5,7 @@ mod random;
 
 use std::sync::Arc;
 
-use billing_leases::{Host, Proof};
+use billing_leases::{Host, Proof, SlotHost};
 use billing_types::{
     AcquireLease, AttemptNumber, AttemptState, FencingToken, Finality, InvoiceId, Rejection, Reply,
     RequestId, Requester, Terms, TtlMs, WaitMs,

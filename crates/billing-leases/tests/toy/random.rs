@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use billing_leases::{Host, LeaseEnd, Proof};
+use billing_leases::{LeaseEnd, Proof, SlotHost};
 use billing_types::*;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
