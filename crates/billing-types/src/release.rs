@@ -57,6 +57,11 @@ const RELEASES: &[Formats] = &[
         log_entry: 11,
         ledger: 12,
     },
+    // 9: version 0.9.
+    Formats {
+        log_entry: 12,
+        ledger: 13,
+    },
 ];
 
 /// The first release in which an invoice has a balance.
@@ -86,6 +91,12 @@ pub const SORTED_RUNS: u32 = 7;
 /// The first release in which the ledger asks whether a payment without an id is one that it knows
 /// by its id.
 pub const UNNAMED_PAYMENTS: u32 = 8;
+
+/// The first release in which every form of the web UI raises its invoice's version.
+pub const FORM_VERSIONS: u32 = 9;
+
+/// The first release in which an invoice keeps the id of a payment that has failed at once.
+pub const FAILED_IDS: u32 = 9;
 
 /// The first release in which a decline can name its payment, and a state says when to call again.
 pub const NEXT_CALLS: u32 = 8;

@@ -525,12 +525,12 @@ fn every_flipped_bit_and_every_cut_makes_a_snapshot_unreadable() {
 #[test]
 fn a_snapshot_of_a_newer_format_says_what_to_do() {
     let mut newer = bytes(&with_balances());
-    assert_eq!(newer[..2], [12, 0], "the format comes first");
-    newer[0] = 13;
+    assert_eq!(newer[..2], [13, 0], "the format comes first");
+    newer[0] = 14;
     let refused = read_back(&newer).err().map(|refused| refused.to_string());
     assert_eq!(
         refused.as_deref(),
-        Some("the snapshot has format 13, this binary reads up to 12: use a newer binary")
+        Some("the snapshot has format 14, this binary reads up to 13: use a newer binary")
     );
 }
 
