@@ -88,7 +88,7 @@ class OwnChargeTest(Test):
             "export.csv": "export.csv --yes",
             "--unpaid": "--unpaid -o name",
         }
-        _, unpaid, _ = self.follow(OWN_RESTORE, replace=typed)
+        _, unpaid, _, _ = self.follow(OWN_RESTORE, replace=typed)
         expect("the unpaid invoices", sorted(unpaid.split()), self.application("unpaid").split())
         expect(f"{self.typed} commands are few enough", self.typed <= RESTORE_STEPS_MAX, True)
         self.say(f"{self.typed} commands until charges are allowed; {self.application('collect')}")

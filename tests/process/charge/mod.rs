@@ -19,3 +19,4 @@ mod own_needs;
 mod own_payment_advice;
 mod own_sum;
 mod refused_begins;
+mod restore_guide;

@@ -72,7 +72,7 @@ fn keep_refusal<T>(answer: Result<T, Failure>) -> Result<Result<T, Rejection>, F
 pub struct Export(Vec<Payment>);
 
 impl Export {
-    /// Exports all payments, because a run is shorter than the manual's hour.
+    /// Exports all payments, because a run is shorter than the manual's 30 days.
     pub fn take(company: &Company) -> Export {
         let mut payments = Vec::new();
         for debt in company.debts() {
