@@ -26,10 +26,14 @@ const SLIP_MS: u64 = 24 * 60 * 60 * 1_000;
 /// Returns the movements in the order in which the ledger heard of them. Together they are the
 /// money that the merchant holds. A split moves no money, so a share is listed with its payment.
 /// The rule about slips holds from the position `slips_from` on.
+///
+/// A return or a refund moves where its payment has moved, whoever has told of it. Only a worker
+/// sees all refunds at its provider, so without `has_own_charges` a typed one has gone another way.
 pub fn movements(
     journal: &[Fact],
     currency: Option<Currency>,
     slips_from: Option<u32>,
+    has_own_charges: bool,
 ) -> Vec<Movement> {
     let mut listed = Vec::new();
     // An entry that the provider shows has moved there all along.
@@ -53,7 +57,7 @@ pub fn movements(
         }
         let may_mend_slip =
             is_correction(fact) && slips_from.is_some_and(|from| position >= from as usize);
-        for (id, new) in standing_movements(&book, &chargebacks) {
+        for (id, new) in standing_movements(&book, &chargebacks, has_own_charges) {
             let entry = entries.entry(id.clone()).or_default();
             let rows = entry.change_to(new, fact, may_mend_slip);
             listed.extend(rows.into_iter().map(|mut movement| {
@@ -83,11 +87,12 @@ pub fn is_correction(fact: &Fact) -> bool {
 fn standing_movements<'a>(
     book: &'a Book,
     chargebacks: &[&'a OpenDispute],
+    has_own_charges: bool,
 ) -> Vec<(&'a Reference, Option<Movement>)> {
     let mut standing: Vec<_> = book
         .lines
         .iter()
-        .map(|line| (line.id(), movement(book, line)))
+        .map(|line| (line.id(), movement(book, line, has_own_charges)))
         .collect();
     for taken in chargebacks {
         let date = Some(EntryDate {
@@ -104,7 +109,7 @@ fn standing_movements<'a>(
             .line(&taken.payment)
             .filter(|_| !book.is_void(&taken.id));
         let undecided = payment
-            .and_then(|line| movement(book, line))
+            .and_then(|line| movement(book, line, has_own_charges))
             .map(|mut movement| {
                 movement.entry = taken.id.clone();
                 movement.kind = EntryKind::Dispute {
@@ -303,7 +308,7 @@ fn can_move_money(fact: &Fact) -> bool {
 }
 
 /// The movement of an entry on its own date. None: it moves no money, or does not count.
-fn movement(book: &Book, line: &Line) -> Option<Movement> {
+fn movement(book: &Book, line: &Line, has_own_charges: bool) -> Option<Movement> {
     let is_copy = line.posting.share_of.is_some() || book.is_copied_dispute(line);
     // Until the debt is stated, it is not known how much "the rest" is.
     let has_amount = line.posting.amount.is_some() || !line.posting.pays_rest;
@@ -317,7 +322,8 @@ fn movement(book: &Book, line: &Line) -> Option<Movement> {
     };
     let by_transfer = match line.kind().payment().and_then(|id| book.line(id)) {
         Some(payment) => {
-            payment.is_typed_transfer() || (line.origin == Origin::Operator && !line.is_verified)
+            let is_typed = line.origin == Origin::Operator && !line.is_verified;
+            payment.is_typed_transfer() || (is_typed && !has_own_charges)
         }
         None => line.is_typed_transfer(),
     };

@@ -211,7 +211,7 @@ pub struct Movement {
     pub date: Option<EntryDate>,
     /// The provider was in test mode, so no money moved.
     pub test: bool,
-    /// It is a typed transfer or refund that the provider does not show.
+    /// It is a typed transfer, a refund or return of one, or a typed refund of a worker's payment.
     pub by_transfer: bool,
     /// When the ledger heard of the fact behind this row. None: an earlier release has recorded it.
     pub recorded_at: Option<WallTime>,

@@ -178,6 +178,7 @@ impl Invoice {
         revision
             .saturating_add(self.journal().len() as u32)
             .saturating_add(repeats)
+            .saturating_add(self.extension.forms.unwrap_or(0))
             .saturating_add(self.books().map_or(0, |books| books.readings))
     }
 
@@ -201,7 +202,12 @@ impl Invoice {
         if !self.has_balance() && self.charges.is_empty() {
             return Vec::new();
         }
-        movements(&self.journal(), self.currency(), self.extension.slips_from)
+        movements(
+            &self.journal(),
+            self.currency(),
+            self.extension.slips_from,
+            self.has_own_charges(),
+        )
     }
 
     /// Returns the changes of the row's other money, which [`Invoice::movements`] leaves out.
