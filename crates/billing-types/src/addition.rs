@@ -1,8 +1,8 @@
 //! Names the places at which a rule of the ledger asks for the release in use.
 
 use crate::release::{
-    BALANCES, DEBTS, EVENTS, JOURNAL, LATER_NEWS, NEXT_CALLS, ONE_SUM, OUTAGES, OWN_PAYMENTS,
-    TOTALS, UNNAMED_PAYMENTS,
+    BALANCES, DEBTS, EVENTS, FAILED_IDS, JOURNAL, LATER_NEWS, NEXT_CALLS, ONE_SUM, OUTAGES,
+    OWN_PAYMENTS, TOTALS, UNNAMED_PAYMENTS,
 };
 
 /// A step that a later release has added to a rule. The ledger skips it while it replays the log of an
@@ -31,6 +31,8 @@ pub enum Addition {
     Events,
     /// The alarms about money in excess have a count of their own.
     ExcessAlarms,
+    /// An own invoice keeps the ids of the payments that have failed at once, for the search.
+    FailedIds,
     /// A failed refund needs a person.
     FailedRefunds,
     /// After an upgrade has lowered their bound, audit records leave the memory a few at a time.
@@ -87,6 +89,7 @@ impl Addition {
             Self::LateReturns | Self::OwnPayments => OWN_PAYMENTS,
             Self::KeptPayments | Self::LateDeclines | Self::StoredOwners => DEBTS,
             Self::Events => EVENTS,
+            Self::FailedIds => FAILED_IDS,
             Self::LaterNews => LATER_NEWS,
             Self::NextCalls => NEXT_CALLS,
             Self::OneSum => ONE_SUM,

@@ -173,6 +173,24 @@ pub enum Command {
     // From here on: release 8.
     ReportPaymentOfDay(Box<ReportPaymentOfDay>),
     BeginAtProvider(Box<BeginAtProvider>),
+    IfUnchanged(Box<IfUnchanged>),
+}
+
+/// The command of a form. The ledger refuses it if the invoice has another version than the form
+/// has shown, and otherwise raises that version. So of two forms for one state, only one acts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IfUnchanged {
+    pub seen: SeenInvoice,
+    /// It names at most one other invoice.
+    pub command: Command,
+}
+
+/// An invoice as a person has seen it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SeenInvoice {
+    pub invoice: InvoiceId,
+    /// Its [`crate::JournalView::version`].
+    pub version: u32,
 }
 
 /// A command that names archived invoices. Their records are put back into memory first.

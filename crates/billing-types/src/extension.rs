@@ -209,6 +209,10 @@ extension! {
         unrecorded_news: Vec<UnrecordedNews> = 53, since 8;
         /// Set while its application's calls are refused for a lasting cause.
         refused_begins: Box<RefusedBegins> = 60, since 8;
+        /// How many forms have acted on the invoice without raising its version otherwise.
+        forms: u32 = 62, since 9;
+        /// The newest payments whose holder has reported their failure. Only the search reads them.
+        failed_ids: Vec<Reference> = 63, since 9;
     }
 }
 

@@ -295,6 +295,18 @@ pub struct InvoiceView {
     pub collection: Option<CollectionView>,
 }
 
+impl InvoiceView {
+    /// Returns what the open attempt of an application charges, in minor units. None: it has none.
+    #[must_use]
+    pub fn own_attempt_minor(&self) -> Option<u64> {
+        self.extension.own_charges?;
+        self.open_attempt.as_ref()?;
+        let invoiced = self.bill.as_ref().map(|bill| bill.amount);
+        let amount = self.attempt_extension.amount.or(invoiced);
+        amount.map(AmountMinor::get)
+    }
+}
+
 /// A provider object that a worker must cancel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]

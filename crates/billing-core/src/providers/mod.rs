@@ -99,6 +99,7 @@ impl Providers {
             // The leader proposes the command again.
             _ if matches!(result, Ok(Reply::RecordNeeded)) => {}
             Command::WithRecords(with) => self.observe(&with.command, result, entry),
+            Command::IfUnchanged(form) => self.observe(&form.command, result, entry),
             Command::BeginOwnCharge(_) | Command::BeginOwnAttempt(_) => {
                 self.observe_begin(None, false, result, entry);
             }

@@ -56,6 +56,8 @@ fn required_commands() -> Vec<String> {
         exempt {
             // Only earlier releases write these.
             Bootstrap BootstrapWithin FinishUpgrade SubmitInvoice
+            // Newer than release 8.
+            IfUnchanged
         }
     );
     let actions = required!(Action,

@@ -20,6 +20,7 @@ mod debts;
 mod deferrals;
 mod disputes;
 mod early_news;
+mod forms;
 mod invoices;
 mod jobs;
 mod late_returns;

@@ -95,6 +95,7 @@ impl Backend {
         if caller.is_only_charger() {
             Box::pin(self.check_archived_for_charger(&command)).await?;
         }
+        let command = caller.if_unchanged(command);
         let reply = self.propose_for(caller, actor, command, drawn).await;
         R::response(reply?)
     }

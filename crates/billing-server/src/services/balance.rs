@@ -31,8 +31,11 @@ impl BalanceService for Services {
         &self,
         request: Request<v1::ReportRowsRequest>,
     ) -> Result<Response<v1::SubmitInvoicesResponse>, Status> {
-        let actor = caller::actor(CLIENT, request.extensions());
-        let rows = balance::rows(request.into_inner()).map_err(out_of_bounds)?;
+        let caller = caller::Caller::new(request.extensions());
+        let actor = caller.actor(CLIENT);
+        let rows = balance::rows(request.into_inner())
+            .map_err(out_of_bounds)?
+            .map(|(id, row)| (id, row.map(|command| caller.if_unchanged(command))));
         let mut submission = Submission::default();
         submission
             .propose(&self.backend, &actor, rows.collect())

@@ -8,8 +8,8 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use billing_access::{Origin, Principal};
-use billing_core::Actor;
 use billing_core::limits::TEXT_BYTES_MAX;
+use billing_core::{Actor, Command, IfUnchanged, SeenInvoice};
 use tonic::{Extensions, Status};
 
 /// The name of a caller that acquires, claims, submits or charges.
@@ -24,6 +24,8 @@ pub struct Caller {
     principal: Option<Arc<Principal>>,
     /// Most requests have the same actor, so a stream makes it once.
     usual: OnceLock<Actor>,
+    /// Set if the call is a form of this node's web UI. No request from the network has it.
+    seen: Option<Box<SeenInvoice>>,
 }
 
 impl Caller {
@@ -33,6 +35,16 @@ impl Caller {
             address: extensions.get::<Origin>().map(|origin| origin.address.ip()),
             principal: extensions.get().cloned(),
             usual: OnceLock::new(),
+            seen: extensions.get().cloned().map(Box::new),
+        }
+    }
+
+    /// Makes the command of a form depend on the version of the invoice that the form has shown.
+    /// Call it after the checks of roles, which do not look into the result.
+    pub fn if_unchanged(&self, command: Command) -> Command {
+        match self.seen.as_deref().cloned() {
+            Some(seen) => Command::IfUnchanged(Box::new(IfUnchanged { seen, command })),
+            None => command,
         }
     }
 

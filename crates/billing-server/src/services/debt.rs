@@ -25,8 +25,11 @@ impl DebtService for Services {
         &self,
         request: Request<v1::StateDebtsRequest>,
     ) -> Result<Response<v1::SubmitInvoicesResponse>, Status> {
-        let actor = caller::actor(CLIENT, request.extensions());
-        let commands = debt::statements(request.into_inner()).map_err(out_of_bounds)?;
+        let caller = caller::Caller::new(request.extensions());
+        let actor = caller.actor(CLIENT);
+        let commands = debt::statements(request.into_inner())
+            .map_err(out_of_bounds)?
+            .map(|(id, debt)| (id, debt.map(|command| caller.if_unchanged(command))));
         let mut submission = Submission::default();
         submission
             .propose(&self.backend, &actor, commands.collect())

@@ -5,8 +5,8 @@
 use super::Command;
 use super::finding::FindingSubject;
 use super::{
-    AcquireLease, Action, BeginOwnCharge, ReleaseLease, RenewLease, ReportVoidRow, Requester,
-    SplitPayment,
+    AcquireLease, Action, BeginOwnCharge, IfUnchanged, ReleaseLease, RenewLease, ReportVoidRow,
+    Requester, SplitPayment,
 };
 use crate::ids::{InvoiceId, RequestId, SessionId};
 
@@ -161,6 +161,14 @@ impl<'a> From<&'a Action> for Reads<'a> {
             }
             _ => action.invoice().into(),
         }
+    }
+}
+
+impl<'a> From<&'a IfUnchanged> for Reads<'a> {
+    fn from(form: &'a IfUnchanged) -> Self {
+        let seen = &form.seen.invoice;
+        let other = form.command.invoices_read().find(|id| *id != seen);
+        Self([Some(seen), other], &[], &[])
     }
 }
 

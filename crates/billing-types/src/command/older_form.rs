@@ -8,6 +8,13 @@ impl Command {
     /// form, and the command must wait until the upgrade is finished.
     #[must_use]
     pub fn in_release(self, release: u32) -> Option<Command> {
-        (self.min_release() <= release).then_some(self)
+        if self.min_release() <= release {
+            return Some(self);
+        }
+        match self {
+            // The web UI has compared the invoice just before, and an `Act` has a version too.
+            Self::IfUnchanged(form) => form.command.in_release(release),
+            _ => None,
+        }
     }
 }

@@ -35,6 +35,7 @@ impl Command {
             |kind: &EntryKind| !matches!(kind, EntryKind::Transfer | EntryKind::CreditNote);
         match self {
             Self::WithRecords(with) => with.command.is_taken_when_replaced(),
+            Self::IfUnchanged(form) => form.command.is_taken_when_replaced(),
             Self::RecordEntry(record) => is_from_provider(&record.kind),
             Self::RecordMoney(money) => is_from_provider(&money.record.kind),
             Self::RecordCustomerPayment(report) => is_from_provider(&report.money.record.kind),

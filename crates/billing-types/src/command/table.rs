@@ -5,6 +5,7 @@ use super::creates::Creates::{self, ForMoney, Invoice, Nothing, Submission};
 use super::facts::{self, NamesSessions, Sender, Work, command_table};
 use super::{Command, ReleaseLease};
 use crate::ids::{FencingToken, InvoiceId};
+use crate::release::FORM_VERSIONS;
 
 const NONE: FencingToken = FencingToken::NONE;
 
@@ -417,5 +418,11 @@ command_table! {
         release: 8, work: New, calls: [],
         token: named.attempt.begin.token(), reads: named.attempt.begin.invoice,
         sessions: named.attempt.begin, creates: Invoice(&named.attempt.begin.invoice),
+    }
+    // A node wraps the command of its web UI's call, after it has checked the roles for that call.
+    IfUnchanged(form) {
+        release: form.command.min_release().max(FORM_VERSIONS), work: form.command.work(),
+        calls: [], token: form.command.token_needed(), reads: **form, sessions: form.command,
+        creates: form.command.creates(),
     }
 }

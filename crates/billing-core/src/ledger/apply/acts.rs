@@ -3,7 +3,8 @@
 
 use billing_account::Account;
 use billing_types::{
-    Act, Action, CorrectEntry, EntryDate, InvoiceId, Origin, RecordMoney, Rejection, Reply, invalid,
+    Act, Action, CorrectEntry, EntryDate, IfUnchanged, InvoiceId, Origin, RecordMoney, Rejection,
+    Reply, invalid,
 };
 
 use crate::ledger::Ledger;
@@ -19,13 +20,40 @@ use crate::ledger::record::{ActContext, Context, Invoice, InvoiceHandle};
 use crate::ledger::worker::{accept_repeats, accept_rise, confirm_due, state_total};
 
 impl Ledger {
+    /// Runs the command of a form, unless the invoice has changed since the form was shown.
+    ///
+    /// Every form raises the version. For example, a retry adds no fact to the journal, so a
+    /// cancellation that was opened before it would otherwise be accepted too.
+    pub(super) fn run_if_unchanged(&mut self, form: &IfUnchanged) -> Result<Reply, Rejection> {
+        let id = &form.seen.invoice;
+        self.check_version(id, form.seen.version)?;
+        let reply = self.run_and_note(&form.command)?;
+        // The record of a plain lease ends with the lease, so it cannot keep a count.
+        let needs_raise =
+            |invoice: &Invoice| invoice.version() == form.seen.version && !invoice.is_lease_only();
+        if self.invoice(id).is_some_and(needs_raise) {
+            self.with_existing_invoice(id, |_, invoice| {
+                let forms = invoice.change().extension.forms.get_or_insert(0);
+                *forms = forms.saturating_add(1);
+            });
+        }
+        Ok(reply)
+    }
+
+    fn check_version(&self, id: &InvoiceId, seen: u32) -> Result<(), Rejection> {
+        let version = self.invoice(id).map_or(0, Invoice::version);
+        if seen != version {
+            let bound = format!("{version}: the invoice has changed since it was read");
+            return Err(invalid("version", bound));
+        }
+        Ok(())
+    }
+
     /// Runs an operator's action, unless the invoice has changed since the operator has seen it.
     pub(super) fn act(&mut self, act: &Act) -> Result<Reply, Rejection> {
         let id = act.action.invoice();
-        let version = self.invoice(id).map_or(0, Invoice::version);
-        if act.version.is_some_and(|seen| seen != version) {
-            let bound = format!("{version}: the invoice has changed since it was read");
-            return Err(invalid("version", bound));
+        if let Some(seen) = act.version {
+            self.check_version(id, seen)?;
         }
         self.cx.origin = Origin::Operator;
         self.cx.act = ActContext {

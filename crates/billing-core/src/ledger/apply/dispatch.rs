@@ -8,7 +8,7 @@ use super::cluster::{
     pause_provider,
 };
 use crate::ledger::Ledger;
-use crate::ledger::collection::{Note, note_worker, store_note};
+use crate::ledger::collection::{Note, failed_payment_in, keep_failed_id, note_worker, store_note};
 use crate::ledger::money::{
     cancel_debt, cancel_invoice, mark_paid, note_payments_checked, record_entry, requeue_invoice,
     retry_invoice, state_debt, state_open_amount, submit_invoice, withdraw_invoice,
@@ -55,7 +55,7 @@ impl Ledger {
 
     /// Runs a command, and notes what it says about the collection of its invoice. A command that
     /// leaves no audit record is a repeat, and says nothing new.
-    fn run_and_note(&mut self, command: &Command) -> Result<Reply, Rejection> {
+    pub(super) fn run_and_note(&mut self, command: &Command) -> Result<Reply, Rejection> {
         let audited_before = self.cx.audit.last_index();
         let was_cancelled = matches!(command, Command::RequeueInvoice(requeue)
             if self.invoice(&requeue.invoice).is_some_and(|known| known.phase == Phase::Cancelled));
@@ -72,6 +72,11 @@ impl Ledger {
                     && self.invoice(id).is_some_and(Invoice::is_open_debt)
                 {
                     self.with_existing_invoice(id, |cx, invoice| store_note(cx, invoice, note));
+                }
+                if let Some((id, payment)) = failed_payment_in(command) {
+                    self.with_existing_invoice(id, |cx, invoice| {
+                        keep_failed_id(cx, invoice, payment)
+                    });
                 }
             }
         }
@@ -162,6 +167,7 @@ impl Ledger {
             }
             Command::StrikePayment(strike) => self.strike(strike),
             Command::Act(act) => self.act(act),
+            Command::IfUnchanged(form) => self.run_if_unchanged(form),
             Command::ReportDisputeStage(report) => {
                 self.on_invoice(&report.invoice, &**report, report_dispute_stage)
             }

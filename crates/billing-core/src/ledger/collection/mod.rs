@@ -9,6 +9,7 @@
 mod case;
 mod causes;
 mod deferrals;
+mod failed_ids;
 mod matters;
 mod workers;
 
@@ -17,6 +18,7 @@ pub(super) use case::{
 };
 pub(super) use causes::{Note, store_note};
 pub(super) use deferrals::{defer, own_due_at};
+pub(super) use failed_ids::{failed_payment_in, keep_failed_id};
 pub(super) use matters::{
     asks_about_version, asks_for_total, asks_only_about_version, awaits_payment_for_version,
     has_late_return, open_matter, repeats_to_check,

@@ -1,7 +1,7 @@
 //! Derives an invoice's listing from its stored fields. A node derives the same from an archived
 //! record.
 
-use billing_types::{Currency, Day, EntryView, FactKind, InvoiceStatus, Movement, Reference};
+use billing_types::{Currency, Day, EntryView, Fact, FactKind, InvoiceStatus, Movement, Reference};
 
 use super::listing::{CustomerKeys, DayAmount, Group, Listing};
 use super::own_names::OwnNames;
@@ -68,6 +68,7 @@ impl OwnNames {
         let mut payments: Vec<_> = recorded
             .chain(aliases)
             .chain(tracked)
+            .chain(invoice.extension.failed_ids.iter().flatten())
             .chain(early.map(|early| &early.news.payment))
             .filter(|id| !is_charge(id))
             .cloned()
@@ -134,7 +135,18 @@ fn amounts(invoice: &Invoice) -> Option<GroupAmounts> {
 
 fn is_refund_unsure(invoice: &Invoice) -> bool {
     let account = invoice.account();
-    guesses_excess(&account) || account.is_cancelled_debt_paid() || is_own_excess_unsure(invoice)
+    guesses_excess(&account)
+        || account.is_cancelled_debt_paid()
+        || is_own_excess_unsure(invoice)
+        || offers_whole_excess(invoice)
+}
+
+/// Whether another invoice of the customer waits for the excess, and none has got a share yet. The
+/// invoice's own page then shows no sum to refund either. The ledger removes such an offer once no
+/// invoice waits for it, and keeps only one that has shares or whose payment lists invoices.
+fn offers_whole_excess(invoice: &Invoice) -> bool {
+    let is_share = |fact: &Fact| matches!(fact.kind, FactKind::Split { amount: 1.., .. });
+    invoice.offers().any(|offer| offer.listed.is_none()) && !invoice.journal().iter().any(is_share)
 }
 
 fn awaiting(invoice: &Invoice) -> Option<GroupAmounts> {

@@ -2,8 +2,8 @@
 
 use billing_core::journal::FactKind;
 use billing_core::{
-    Day, Deferral, DisputeStage, LostChange, LostChangeKind, ReportDisputeStage, ReportLostChange,
-    ReportReading, ReportRise, RowReading, RowSums, VoidRowAnswer,
+    Day, Deferral, DisputeStage, IfUnchanged, LostChange, LostChangeKind, ReportDisputeStage,
+    ReportLostChange, ReportReading, ReportRise, RowReading, RowSums, SeenInvoice, VoidRowAnswer,
 };
 
 use super::commands::{amount, submission};
@@ -156,6 +156,18 @@ impl Play {
             .iter()
             .position(|fact| fact.kind == FactKind::OneSum)?;
         marker.try_into().ok()
+    }
+
+    /// Reads `form of inv at 2 sends: op retries inv`, where 2 is the version that the form shows.
+    pub(super) fn form(&mut self, form: &str, sent: &str) -> (Actor, Command) {
+        let words: Vec<&str> = form.split_whitespace().collect();
+        let seen = SeenInvoice {
+            invoice: invoice(words[2]),
+            version: words[4].parse().unwrap(),
+        };
+        let (actor, command) = self.command(sent);
+        let form = IfUnchanged { seen, command };
+        (actor, Command::IfUnchanged(Box::new(form)))
     }
 
     /// Returns when the fact with this number was recorded, even if it cannot be undone.

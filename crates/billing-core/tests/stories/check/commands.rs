@@ -9,6 +9,9 @@ impl Play {
         if let Some((start, items)) = line.split_once(" each:") {
             return self.each(start, items);
         }
+        if let Some((form, sent)) = line.split_once(" sends: ") {
+            return self.form(form, sent);
+        }
         let line = line.replace(',', " ");
         let words: Vec<&str> = line.split_whitespace().collect();
         let (who, rest) = words.split_first().expect("who does it");

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use billing_client::{Client, PaymentFailure, PaymentNews, v1};
+use billing_client::{ChargeOutcome, Client, OwnCharge, PaymentFailure, PaymentNews, v1};
 use billing_core::{ArchivedInvoice, IdempotencyKey};
 use billing_raft::archivist::{derive, derive_own_names};
 use billing_store::{Archive, ArchiveRow, ArchiveSums, ArchiveTable};
@@ -115,6 +115,25 @@ async fn an_archived_invoice_is_never_missed_while_its_names_are_indexed() -> Re
         response.unindexed_records > 0 && response.found.is_empty(),
         "{response:?}"
     );
+    cluster.stop_all().await
+}
+
+#[tokio::test]
+async fn an_archived_invoice_is_found_by_a_payment_that_has_failed_at_once() -> Result<()> {
+    let cluster = Cluster::tuned(1, |config| config.settled_kept = 0).await?;
+    let client = cluster.client()?;
+    let failed = ChargeOutcome::PaymentFailed {
+        payment_id: "tr_1".to_owned(),
+        failure: PaymentFailure::new("no_funds"),
+    };
+    let charge = OwnCharge::new("inv", TOTAL_MINOR, "EUR", "cus-1");
+    let send = |_| async { Ok(failed.clone()) };
+    client.charge_once(&charge, "app/1", send).await?;
+    client.cancel_own_invoice("inv", "void").await?;
+    assert_eq!(cluster.archived(1).await?, 1);
+    let found = find(&client, &["tr_1".to_owned()]).await?.found;
+    let ids: Vec<_> = found.iter().map(|one| one.invoice_id.as_str()).collect();
+    assert_eq!(ids, ["inv"]);
     cluster.stop_all().await
 }
 
