@@ -342,6 +342,7 @@ pub fn invoice_ids(request: &v1::GetBalancesRequest) -> Result<Vec<InvoiceId>, O
 pub fn to_wire(view: InvoiceView, applied_index: u64) -> v1::InvoiceBalance {
     let sums = &view.balance;
     let former_payers = view.extension.former_payers.iter().flatten();
+    let failed_ids = view.extension.failed_ids.iter().flatten();
     v1::InvoiceBalance {
         balance: Some(v1::Balance {
             owed_minor: sum_to_wire(sums.owed),
@@ -382,6 +383,8 @@ pub fn to_wire(view: InvoiceView, applied_index: u64) -> v1::InvoiceBalance {
         decline_code: Some(text_or_empty(view.declined.as_ref())),
         review_reason: view.review.map_or(0, WireEnum::number),
         former_payers: former_payers.map(Into::into).collect(),
+        own_attempt_minor: view.own_attempt_minor().map_or(0, sum_to_wire),
+        failed_payment_ids: failed_ids.map(ToString::to_string).collect(),
         invoice: Some(invoice_to_wire(view, applied_index)),
     }
 }

@@ -64,7 +64,7 @@ pub(crate) fn note(view: &InvoiceView) -> String {
             "{object} can be paid until a worker has cancelled it at the provider"
         ));
     }
-    if view.attempt_outdated {
+    if view.attempt_outdated && view.own_attempt_minor() != Some(view.balance.due) {
         notes.push("the amount has changed since the open charge began".to_owned());
     }
     let mut struck = view.struck_references.clone();

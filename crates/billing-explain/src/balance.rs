@@ -67,6 +67,13 @@ impl InvoiceFacts {
             && (is_waiting || self.debit_running || self.message().attempt_was_pending)
     }
 
+    /// Whether the open attempt was withdrawn for another amount. The ledger also withdraws one
+    /// while another invoice's payment may pay this one, and that changes no amount.
+    pub(crate) fn has_amount_changed(&self) -> bool {
+        let asked = self.message().own_attempt_minor;
+        self.attempt_outdated && (asked == 0 || asked != self.open_minor())
+    }
+
     /// Returns how long the provider's records may lack a request of the open attempt, or 0.
     pub fn in_flight_ms(&self) -> u64 {
         let attempt = self.invoice_message().open_attempt.as_ref();
@@ -332,9 +339,22 @@ pub fn entry_date(entry: &EntryFacts, zone: &TimeZone) -> String {
     }
 }
 
+const DOES_NOT_COUNT: &str = "does not count";
+
+/// Whether a bank has taken all of this payment back, and the invoice's sum has a line for each:
+/// the payment still counts there, and so does its return.
+pub fn is_returned_in_sum(state: &InvoiceFacts, entry: &EntryFacts) -> bool {
+    state.own_sum().is_some() && entry.struck && entry.void_reason == VoidReason::Unspecified
+}
+
 /// Returns remarks on an entry's special properties, such as `of pi_1` and `test mode`.
 pub fn entry_remarks(state: &InvoiceFacts, entry: &EntryFacts) -> Vec<String> {
-    let mut remarks = common_remarks(entry, "in question");
+    let struck = if is_returned_in_sum(state, entry) {
+        "returned in full"
+    } else {
+        DOES_NOT_COUNT
+    };
+    let mut remarks = common_remarks(entry, "in question", struck);
     let why_void = match (entry.void_reason, entry.kind) {
         (VoidReason::Undone, _) => Some("undone"),
         (VoidReason::Reversed, EntryKind::Dispute) => Some("won"),
@@ -364,11 +384,12 @@ pub fn debit_remark(state: &InvoiceFacts) -> &'static str {
 
 /// Returns the remarks of the released CSV column `entries`, whose contents never change.
 pub(crate) fn csv_remarks(entry: &EntryFacts) -> Vec<String> {
-    common_remarks(entry, "in doubt")
+    common_remarks(entry, "in doubt", DOES_NOT_COUNT)
 }
 
-/// `doubtful` is the remark on an entry that awaits a person's answer.
-fn common_remarks(entry: &EntryFacts, doubtful: &str) -> Vec<String> {
+/// `doubtful` is the remark on an entry that awaits a person's answer, and `struck` that on one
+/// which is void or returned in full.
+fn common_remarks(entry: &EntryFacts, doubtful: &str, struck: &str) -> Vec<String> {
     let mut remarks = Vec::new();
     if let Some(payment) = &entry.payment {
         remarks.push(format!("of {payment}"));
@@ -386,7 +407,7 @@ fn common_remarks(entry: &EntryFacts, doubtful: &str) -> Vec<String> {
         (entry.test, "test mode"),
         (entry.counted_by_source, "counted by the table"),
         (entry.doubtful, doubtful),
-        (entry.struck, "does not count"),
+        (entry.struck, struck),
     ];
     for (holds, remark) in flags {
         if holds {

@@ -383,8 +383,10 @@ pub(crate) fn outlook(state: &InvoiceFacts, earliest: Option<String>) -> String 
 
 /// Says that a cancellation or a changed amount waits for the open attempt. None: nothing waits.
 pub(crate) fn withdrawal(state: &InvoiceFacts) -> Option<String> {
-    let change = if state.attempt_outdated {
+    let change = if state.has_amount_changed() {
         "changed amount"
+    } else if state.attempt_outdated {
+        return None;
     } else {
         "cancellation"
     };
@@ -489,11 +491,23 @@ pub(crate) fn event(event: &AuditEvent) -> Option<(String, Option<String>)> {
             reason,
             ..
         } => (
-            "An operator undid a cancellation, or a decision to give money up",
+            "A person undid a cancellation, or a decision to give money up",
             reason.as_ref().map(ToString::to_string),
         ),
-        AuditEvent::AttemptOutdated => ("The open amount changed during a charge", None),
+        // The record does not say which of the two it was.
+        AuditEvent::AttemptOutdated => (
+            "The open charge was not to be continued, because its amount was outdated or in question",
+            None,
+        ),
+        // These answers begin with an id, whose letters must stay as they are.
+        AuditEvent::Postponed { reason } if begins_with_entry(reason.as_str()) => {
+            return Some((format!("Entry {reason}"), None));
+        }
         _ => return None,
     };
     Some((sentence.to_owned(), cited))
+}
+
+fn begins_with_entry(decision: &str) -> bool {
+    decision.ends_with(" repeats no other entry") || decision.contains(" is the same payment as ")
 }

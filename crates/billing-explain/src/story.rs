@@ -71,8 +71,9 @@ pub fn events_for(
     for (nth, record) in records.iter().enumerate() {
         let text = match AuditRecord::from_canonical(&record.canonical, CHAIN_START) {
             Ok(decoded) if is_told_by_neighbour(&decoded.what, records, nth) => None,
-            Ok(decoded) => own_charge_sentence(state, &decoded.what)
-                .or_else(|| sentence(audience, decoded, state.currency_code(), zone)),
+            Ok(decoded) => lease_sentence(state, &decoded.what)
+                .or_else(|| own_charge_sentence(state, &decoded.what))
+                .or_else(|| sentence(audience, decoded, state, zone)),
             // A newer server has kinds of records that this program cannot decode.
             Err(_) => Some(format!("{}: {}", record.what, record.detail)),
         };
@@ -134,7 +135,7 @@ fn undone(action: ActionKind, entry: Option<&Reference>) -> String {
             Some(id),
         ) => format!("the {} \"{id}\"", action.word()),
     };
-    format!("An operator undid {what}")
+    format!("A person undid {what}")
 }
 
 /// Ends a sentence, with the words of an operator, a worker or the provider if there are any.
@@ -148,6 +149,26 @@ fn citing(sentence: &str, words: Option<impl ToString>) -> String {
     }
 }
 
+/// None: the id is an invoice, whose leases make no difference to the customer.
+fn lease_sentence(state: &InvoiceFacts, event: &AuditEvent) -> Option<String> {
+    if !state.is_only_leased() {
+        return None;
+    }
+    Some(match event {
+        AuditEvent::Acquired { holder, .. } => format!("\"{holder}\" got the lease."),
+        AuditEvent::Released { holder } => format!("\"{holder}\" released the lease."),
+        AuditEvent::LeaseEnded { holder } => format!("The lease of \"{holder}\" ended."),
+        AuditEvent::LeaseExpired { holder } | AuditEvent::SessionLost { holder, .. } => {
+            format!("The lease of \"{holder}\" ended without a release.")
+        }
+        AuditEvent::ForceReleased { reason, holder } => citing(
+            &format!("A person took the lease from \"{holder}\""),
+            Some(reason),
+        ),
+        _ => return None,
+    })
+}
+
 /// None: workers charge the invoice, or [`sentence`] is true for this event too.
 fn own_charge_sentence(state: &InvoiceFacts, event: &AuditEvent) -> Option<String> {
     state.own_charge()?;
@@ -159,10 +180,11 @@ fn own_charge_sentence(state: &InvoiceFacts, event: &AuditEvent) -> Option<Strin
 fn sentence(
     audience: Audience,
     record: AuditRecord,
-    currency: &str,
+    state: &InvoiceFacts,
     zone: &TimeZone,
 ) -> Option<String> {
     const UNPROVEN: &str = " An earlier request could still succeed, so the charge stayed open.";
+    let currency = state.currency_code();
     Some(match record.what {
         AuditEvent::Submitted {
             customer,
@@ -199,8 +221,13 @@ fn sentence(
             ..
         } => {
             let what = if counted && is_by_bank(code.as_str()) {
-                // The provider's message addresses the cardholder.
-                format!("The provider declined the charge ({code}).")
+                // A worker's reason is the provider's message, which addresses the cardholder. That
+                // of an own charge names the failed payment.
+                let reason = reason.filter(|_| state.has_own_charges());
+                citing(
+                    &format!("The provider declined the charge ({code})"),
+                    reason,
+                )
             } else {
                 let reason = reason.map(|reason| audience.reason(reason.as_str()));
                 citing(&format!("The charge was not made ({code})"), reason)
@@ -243,19 +270,19 @@ fn sentence(
             "The work on the invoice was interrupted.".into()
         }
         AuditEvent::ForceReleased { reason, .. } => {
-            citing("An operator stopped the work on the invoice", Some(reason))
+            citing("A person stopped the work on the invoice", Some(reason))
         }
         AuditEvent::Resolved { verdict, evidence } => {
             let decision = match verdict {
                 Resolution::Charged(charged) => {
-                    format!("An operator confirmed payment {}", charged.reference)
+                    format!("A person confirmed payment {}", charged.reference)
                 }
-                Resolution::NotCharged => "An operator confirmed that no money moved".into(),
+                Resolution::NotCharged => "A person confirmed that no money moved".into(),
             };
             citing(&decision, Some(evidence))
         }
         AuditEvent::MarkedPaid { reference } => citing(
-            "An operator recorded a payment made another way",
+            "A person recorded a payment made another way",
             Some(reference),
         ),
         AuditEvent::PaymentStruck {
@@ -266,11 +293,11 @@ fn sentence(
             Some(evidence),
         ),
         AuditEvent::ObjectForgotten { object, evidence } => citing(
-            &format!("An operator recorded that the provider no longer knows {object}"),
+            &format!("A person recorded that the provider no longer knows {object}"),
             Some(evidence),
         ),
         AuditEvent::WithdrawalAsked { reason } => {
-            citing("An operator asked to cancel the open payment", reason)
+            citing("A person asked to cancel the open payment", reason)
         }
         AuditEvent::InvoiceCancelled { reason } => citing("The invoice was cancelled", reason),
         AuditEvent::Requeued { reason } => citing("The invoice was reopened for charging", reason),
@@ -317,7 +344,7 @@ fn sentence(
             "Payment {payment} names this invoice, but customer {customer} made it, who is not known as the payer."
         ),
         AuditEvent::PaymentDisowned { payment, evidence } => citing(
-            &format!("An operator said that payment {payment} is not for this invoice"),
+            &format!("A person said that payment {payment} is not for this invoice"),
             Some(evidence),
         ),
         AuditEvent::DisputeWon { id } => {
@@ -355,10 +382,10 @@ fn sentence(
                     money(gift.into(), currency)
                 ),
             };
-            format!("An operator said that refund {refund} {purpose}.")
+            format!("A person said that refund {refund} {purpose}.")
         }
         AuditEvent::NewRulesAccepted => {
-            "An operator accepted the sums that an upgrade gave the invoice.".into()
+            "A person accepted the sums that an upgrade gave the invoice.".into()
         }
         AuditEvent::RowChanged { open: 0 } => {
             "Your database showed that nothing was open any more.".into()
@@ -373,19 +400,19 @@ fn sentence(
             let who = if by_limit {
                 "The limit in billing.toml"
             } else {
-                "An operator"
+                "A person"
             };
             let sum = money(open.get().into(), currency);
             format!("{who} accepted the higher amount of {sum}.")
         }
         AuditEvent::VoidRowDecided { answer } => match answer {
             VoidRowAnswer::Move { to } => {
-                format!("An operator said that invoice {to} has replaced this one.")
+                format!("A person said that invoice {to} has replaced this one.")
             }
             VoidRowAnswer::Refund => {
-                "An operator said that the invoice is void, so its money goes back.".into()
+                "A person said that the invoice is void, so its money goes back.".into()
             }
-            VoidRowAnswer::Archived => "An operator said that the invoice is only archived.".into(),
+            VoidRowAnswer::Archived => "A person said that the invoice is only archived.".into(),
         },
         AuditEvent::AttemptOutdated => {
             "The open amount changed during a charge, so that charge had to be cancelled.".into()
@@ -399,9 +426,9 @@ fn sentence(
                 0 => "nothing".to_owned(),
                 amount => money(amount.into(), currency),
             };
-            format!("An operator gave {share} of payment {payment} to invoice {to}.")
+            format!("A person gave {share} of payment {payment} to invoice {to}.")
         }
-        AuditEvent::DefaultMethodChosen => "An operator chose the default payment method.".into(),
+        AuditEvent::DefaultMethodChosen => "A person chose the default payment method.".into(),
         AuditEvent::DebtTakenBack => {
             "The provider knew no such customer, so the id was freed.".into()
         }
@@ -415,10 +442,10 @@ fn sentence(
         ),
         AuditEvent::LostChangeFound(change) => format!("billingd was restored, and {change}."),
         AuditEvent::DueConfirmed { amount } => format!(
-            "An operator confirmed that {} is still owed.",
+            "A person confirmed that {} is still owed.",
             money(amount.get().into(), currency)
         ),
-        AuditEvent::RepeatsAccepted => "An operator checked the calls with other metadata.".into(),
+        AuditEvent::RepeatsAccepted => "A person checked the calls with other metadata.".into(),
         AuditEvent::CustomerAttemptOpened => {
             "The customer got a payment form, so retries waited.".into()
         }
@@ -501,7 +528,7 @@ fn standing(audience: Audience, state: &InvoiceFacts) -> String {
             sentences.extend(decline::sentence(state));
             sentences.join(" ")
         }
-        InvoiceStatus::Charging | InvoiceStatus::InDoubt if state.attempt_outdated => {
+        InvoiceStatus::Charging | InvoiceStatus::InDoubt if state.has_amount_changed() => {
             "The open amount changed during a charge. That charge may still succeed.".into()
         }
         InvoiceStatus::Charging => "A charge is in progress.".into(),

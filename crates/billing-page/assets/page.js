@@ -126,6 +126,16 @@ function shareTimeZone() {
   return known;
 }
 
+// Until the server knows the viewer's time zone, it uses the day in UTC. That may be tomorrow here.
+function useOwnToday() {
+  const offsetMs = 60_000 * new Date().getTimezoneOffset();
+  const today = new Date(Date.now() - offsetMs).toISOString().slice(0, 10);
+  for (const input of document.querySelectorAll("input[data-today]")) {
+    if (input.value === input.max && input.dataset.today === "default") input.value = today;
+    input.max = today;
+  }
+}
+
 async function keepFresh(atOnce) {
   const button = byId("pause");
   button.hidden = false;
@@ -163,7 +173,15 @@ addEventListener("input", ({ target }) => {
 // It is never cached, so Back would end at an error page. Now Back and Reload ask for a new form.
 if (document.querySelector("form.dialog")) history.replaceState(null, "", location.href);
 
+// The notice of a saved change leaves the address, so that a reload does not show it again.
+if (location.hash === "#done" && byId("done")) {
+  byId("done").classList.add("shown");
+  byId("done").focus();
+  history.replaceState(null, "", location.pathname + location.search);
+}
+
 const zoneWasKnown = shareTimeZone();
+if (!zoneWasKnown) useOwnToday();
 if (byId("connection")) keepFresh(!zoneWasKnown);
 
 // A link from another site arrives without the SameSite cookie. Our own request carries it.

@@ -493,6 +493,9 @@ pub fn next_actions(state: &InvoiceFacts) -> Vec<Action> {
     let choices = choices(state);
     if choices.is_empty() {
         return match decline::remedy(state) {
+            _ if has_steps_after_return(state) => {
+                vec![Action::Reverse, Action::MarkPending, Action::Retry]
+            }
             _ if state.person_reason() == Some(PersonReason::NoPaymentFound) => {
                 vec![Action::CheckLookUp]
             }
@@ -524,6 +527,16 @@ pub fn next_actions(state: &InvoiceFacts) -> Vec<Action> {
         }
     }
     actions
+}
+
+/// Whether money of an application's invoice has gone back, and its advice has several steps. Only
+/// the provider's records say which of them applies.
+pub fn has_steps_after_return(state: &InvoiceFacts) -> bool {
+    state.has_own_charges()
+        && state.person_reason() == Some(PersonReason::MoneyReturned)
+        && state.sums().disputed > 0
+        && state.open_attempt.is_none()
+        && state.pending_payments().is_empty()
 }
 
 /// Returns the forms with which a viewer takes the action of a choice. Empty: a person takes it

@@ -20,7 +20,7 @@ use billing_proto::v1::{
     lease_service_client::LeaseServiceClient, own_payment_service_client::OwnPaymentServiceClient,
     report_service_client::ReportServiceClient, search_service_client::SearchServiceClient,
 };
-use billing_types::Rejection;
+use billing_types::{Rejection, SeenInvoice};
 use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response, header::AUTHORIZATION};
 use tonic::{Code, Status, body::Body};
@@ -38,6 +38,8 @@ pub struct Api {
     pub node: NodeApi,
     pub origin: Origin,
     pub authorization: Option<HeaderValue>,
+    /// Set for the call of a form. The ledger refuses that call if the invoice has changed.
+    pub seen: Option<SeenInvoice>,
 }
 
 impl Service<Request<Body>> for Api {
@@ -51,6 +53,9 @@ impl Service<Request<Body>> for Api {
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         request.extensions_mut().insert(self.origin.clone());
+        if let Some(seen) = &self.seen {
+            request.extensions_mut().insert(seen.clone());
+        }
         if let Some(value) = &self.authorization {
             request.headers_mut().insert(AUTHORIZATION, value.clone());
         }

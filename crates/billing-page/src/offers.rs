@@ -7,7 +7,7 @@ use billing_explain::facts::InvoiceFacts;
 use billing_proto::Failure;
 use billing_proto::v1::{InvoiceStatus, PersonReason, UnpaidCause};
 
-use crate::actions::{Action, next_actions};
+use crate::actions::{Action, has_steps_after_return, next_actions};
 use crate::error::ActionError;
 use crate::form::Form;
 use crate::preview::preview;
@@ -75,11 +75,12 @@ impl Offers {
             };
             place.push(action);
         }
-        // Without a question, the invoice has one main button.
-        if !asks && offers.next.len() > 1 {
+        // Without a question or several steps, the invoice has one main button.
+        let has_several = asks || has_steps_after_return(state);
+        if !has_several && offers.next.len() > 1 {
             offers.others.extend(offers.next.split_off(1));
         }
-        offers.recommended = if asks {
+        offers.recommended = if has_several {
             recommended(&choices, &answers)
         } else {
             offers.next.first().copied()

@@ -115,7 +115,8 @@ async fn change_invoice(
     // A browser closes the first request of a double click. The task keeps the lock all the same.
     let changes = request.changes()?;
     let parts = request.parts()?;
-    let api = visit.api.clone();
+    let mut api = visit.api.clone();
+    api.seen = request.seen();
     let clock = visit.site.env.clock.clone();
     let task = tokio::spawn(async move {
         let _lock = lock;
@@ -127,8 +128,9 @@ async fn change_invoice(
         Ok::<(), ActionError>(())
     });
     task.await.unwrap_or_else(|_| Err(no_answer().into()))?;
-    // The lock does not stop another node's form, billingctl or a webhook. The journal's version
-    // does, but a call without one can overlap with them. The later change sees both here.
+    // The lock does not stop another node's form, billingctl or a webhook. The invoice's version
+    // does, but until an upgrade is finished, not all calls have one. The later change sees both
+    // here.
     for (_, previewed) in &preview {
         let now = visit.api.invoice(previewed.invoice_id(), false).await;
         let unread = |_| Failure::Unknown(Status::unavailable("its result could not be read"));

@@ -35,6 +35,10 @@ pub async fn preview(visit: &Visit<'_>, request: &Request<'_>) -> Result<Preview
     {
         return Err(ActionError::Invalid(why));
     }
+    // The ledger forgets a plain lease at its end, so there is no state afterwards to show.
+    if request.action == Action::ForceRelease && request.state.is_only_leased() {
+        return Ok(Preview::new());
+    }
     let parts = request.parts()?;
     let mut preview = Preview::new();
     for (nth, change) in changes.into_iter().enumerate() {

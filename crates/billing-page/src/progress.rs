@@ -181,6 +181,7 @@ pub async fn keep_sampling(site: Weak<Site>) {
             node: site.node.clone(),
             origin: origin.clone(),
             authorization: None,
+            seen: None,
         };
         // A node that replays its log would count old payments as new ones.
         if api.catch_up(&*clock).await

@@ -1,8 +1,8 @@
 //! Turns the form of an action into the calls that make it. The checks here catch a person's
 //! mistakes, like those of `billingctl`. Calls nothing.
 //!
-//! An action on money is an `Act` with the version of the invoice's journal, so the ledger refuses
-//! it once the invoice has changed.
+//! Each form is sent with the version of its invoice, so the ledger refuses it once the invoice has
+//! changed.
 
 use billing_explain::deferral;
 use billing_explain::entry::{
@@ -20,7 +20,7 @@ use billing_proto::v1::preview_change_request::Change;
 use billing_proto::v1::report_payment_request::{self, Status};
 use billing_proto::v1::resolve_charge_request::{Charged, NotCharged, Word};
 use billing_proto::v1::{self, EntryKind, InvoiceStatus};
-use billing_types::{Evidence, Reference};
+use billing_types::{Evidence, InvoiceId, Reference, SeenInvoice};
 use jiff::ZonedDateTime;
 
 use crate::actions::{Action, recording_of};
@@ -60,6 +60,18 @@ pub fn checked_reason(form: &Form) -> Result<String, ActionError> {
 }
 
 impl Request<'_> {
+    /// Returns the invoice as the form has shown it. None: the form is a split, whose first call
+    /// has the version of the payment's invoice and raises it.
+    pub fn seen(&self) -> Option<SeenInvoice> {
+        if self.split.is_some() {
+            return None;
+        }
+        Some(SeenInvoice {
+            invoice: InvoiceId::new(self.state.invoice_id()).ok()?,
+            version: self.state.journal.as_ref()?.version,
+        })
+    }
+
     /// Checks the form, and returns its calls in order. Only a split can have more than one: a call
     /// for each of [`Request::parts`].
     pub fn changes(&self) -> Result<Vec<Change>, ActionError> {

@@ -55,6 +55,7 @@ async fn route(site: &Site, request: Request) -> Response {
         node: site.node.clone(),
         origin,
         authorization: cookie.authorization().or(authorization),
+        seen: None,
     };
     let asset =
         |kind: &'static str, text: &'static str| ([(CONTENT_TYPE, kind)], text).into_response();
@@ -63,12 +64,13 @@ async fn route(site: &Site, request: Request) -> Response {
         ("GET", "/page.css") => asset("text/css", include_str!("../assets/page.css")),
         ("GET", "/page.js") => asset("text/javascript", include_str!("../assets/page.js")),
         ("GET", "/icon.svg") => asset("image/svg+xml", include_str!("../assets/icon.svg")),
-        ("GET", "/sign-in") => sign_in::form(StatusCode::OK, "/", ""),
+        ("GET", "/sign-in") => sign_in::form(StatusCode::OK, "/", "", None),
         ("POST", "/sign-in") => begin_sign_in(api, &cookie, &form).await,
         ("POST", "/sign-out") => cookie.replace(None, "/"),
         ("GET" | "HEAD", _) | ("POST", "/action") => {
             let shown = show(site, api, &head, url, &form).await;
-            shown.unwrap_or_else(|status| refuse(&status, &cookie, url))
+            let unsent = (head.method == Method::POST).then_some(&form);
+            shown.unwrap_or_else(|status| refuse(&status, &cookie, url, unsent))
         }
         _ => StatusCode::METHOD_NOT_ALLOWED.into_response(),
     }
@@ -109,18 +111,24 @@ async fn show(
     Ok(shown.unwrap_or_else(|status| layout::error(Some(&visit), &status)))
 }
 
-/// The response to a viewer whom the node does not let read.
-fn refuse(status: &Status, cookie: &SignInCookie<'_>, url: &str) -> Response {
+/// The response to a viewer whom the node does not let read. `unsent` is the form that the viewer
+/// has posted, if any.
+fn refuse(
+    status: &Status,
+    cookie: &SignInCookie<'_>,
+    url: &str,
+    unsent: Option<&Fields>,
+) -> Response {
     match status.code() {
         Code::Unauthenticated => {
             cookie.end();
             let why = cookie
                 .id
                 .map_or("", |_| "Your sign-in has ended. Nothing was changed.");
-            sign_in::form(StatusCode::UNAUTHORIZED, url, why)
+            sign_in::form(StatusCode::UNAUTHORIZED, url, why, unsent)
         }
         Code::PermissionDenied => {
-            sign_in::form(StatusCode::FORBIDDEN, url, &status_sentence(status))
+            sign_in::form(StatusCode::FORBIDDEN, url, &status_sentence(status), unsent)
         }
         _ => layout::error(None, status),
     }
@@ -130,11 +138,13 @@ async fn begin_sign_in(mut api: Api, cookie: &SignInCookie<'_>, form: &Fields) -
     let next = Some(form.get("next"))
         .filter(|next| is_own_url(next))
         .unwrap_or("/");
+    let unsent = sign_in::has_unsent(form).then_some(form);
     let refused = || {
         sign_in::form(
             StatusCode::UNAUTHORIZED,
             next,
             "This node does not know that token.",
+            unsent,
         )
     };
     let Ok(mut bearer) = HeaderValue::try_from(format!("Bearer {}", form.get("token").trim()))
@@ -146,7 +156,14 @@ async fn begin_sign_in(mut api: Api, cookie: &SignInCookie<'_>, form: &Fields) -
     // The token must be valid by itself.
     api.origin.certificate = None;
     match api.identity().await {
-        Ok(identity) if !identity.name.is_empty() => cookie.replace(api.authorization, next),
+        Ok(identity) if !identity.name.is_empty() => {
+            let mut response = cookie.replace(api.authorization, next);
+            if unsent.is_some() {
+                // The browser then posts the fields again, and they only ask for the preview.
+                *response.status_mut() = StatusCode::TEMPORARY_REDIRECT;
+            }
+            response
+        }
         Err(status) if status.code() != Code::Unauthenticated => layout::error(None, &status),
         Ok(_) | Err(_) => refused(),
     }

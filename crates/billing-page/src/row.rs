@@ -189,6 +189,13 @@ impl Search {
             .chain(struck)
             .chain(pending.map(|payment| payment.payment_id.as_str()))
             .chain(lost.map(|payment| payment.payment_id.as_str()))
+            .chain(
+                state
+                    .message()
+                    .failed_payment_ids
+                    .iter()
+                    .map(String::as_str),
+            )
             .map(|name| NameSearch::comparable(&clean(name)))
             .collect();
         let status = status_name(row.status);

@@ -87,7 +87,7 @@ async fn an_undone_payment_returns_the_invoice_to_its_schedule_after_an_hour() -
         &test,
         "invoice explain a",
         0,
-        &["An operator undid", "nothing is charged for"],
+        &["A person undid", "nothing is charged for"],
     )?;
     assert!(!story.contains("voided"), "{story}");
     let retry_all = "invoice retry --status PENDING --yes";

@@ -177,7 +177,7 @@ pub fn decimal_amount(
 /// `1.500` in EUR is refused.
 pub fn typed_amount(text: &str, currency: Currency) -> Result<u64, String> {
     let text = text.trim();
-    if let (Ok(number), 1..) = (text.parse::<u64>(), currency.decimals()) {
+    if let (Ok(number @ 1..), 1..) = (text.parse::<u64>(), currency.decimals()) {
         let major = u128::from(number) * 10_u128.pow(currency.decimals());
         let [major, minor] = [major, number.into()].map(|sum| Money::from_sum(sum, currency));
         return Err(format!(
@@ -228,6 +228,7 @@ mod tests {
             ("0.001", "EUR", Err("not a multiple")),
             ("-4.00", "EUR", Err("negative")),
             ("0.00", "EUR", Err("above zero")),
+            ("0", "EUR", Err("above zero")),
         ] {
             let read = typed_amount(text, Currency::new(code).expect("a currency"));
             match (read, expected) {

@@ -74,6 +74,10 @@ pub async fn show(visit: &Visit<'_>, fields: &Fields, posted: bool) -> Result<Re
     let mut error = None;
     if posted && fields.get("preview").is_empty() {
         match perform(visit, action, fields).await {
+            // A plain lease has no page once it is free.
+            Ok(()) if action == Action::ForceRelease && state.is_only_leased() => {
+                return Ok(done("/cluster"));
+            }
             Ok(()) => return Ok(done(&invoice_url(id))),
             Err(why) if ends_form(&why) => return look_again(visit, why, fields).await,
             Err(why) => error = Some(why),
@@ -147,7 +151,7 @@ async fn show_for_cluster(
     posted: bool,
 ) -> Result<Response, Status> {
     let mut alert = None;
-    if posted {
+    if posted && fields.get("preview").is_empty() {
         match perform(visit, action, fields).await {
             Ok(()) => return Ok(done("/")),
             Err(why) if ends_form(&why) => {

@@ -1,6 +1,6 @@
 //! The money of an invoice as tables: its entries, and for a row of the user's database both books.
 
-use billing_explain::balance::{entry_amount, entry_date, entry_remarks};
+use billing_explain::balance::{entry_amount, entry_date, entry_remarks, is_returned_in_sum};
 use billing_explain::books::{listed_payments, may_list_more, origin, side_by_side};
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::text::clean;
@@ -87,8 +87,9 @@ pub fn entries(state: &InvoiceFacts, zone: &TimeZone) -> Html {
                                     @for remark in entry_remarks(state, entry) { ", " (clean(&remark)) }
                                 }
                             }
-                            td { (entry_date(entry, zone)) }
-                            td.number.outdated[entry.struck] { (entry_amount(entry)) }
+                            td.date { (entry_date(entry, zone)) }
+                            @let is_void = entry.struck && !is_returned_in_sum(state, entry);
+                            td.number.outdated[is_void] { (entry_amount(entry)) }
                         }
                     }
                 }

@@ -278,6 +278,10 @@ pub fn effect_on(action: Action, state: &InvoiceFacts) -> &'static str {
              some of it stays given up, go back and have the invoice lowered first. See that your \
              provider is not collecting the returned money again."
         }
+        Action::ForceRelease if state.is_only_leased() => {
+            "The holder loses its lease, and the next program that asks gets it. billingd cannot \
+             stop the holder, so first make sure that it no longer works."
+        }
         _ if !state.has_own_charges() => wording(action).1,
         Action::Retry | Action::Requeue => {
             "Your application may charge what is open when it next asks. First see that your \

@@ -66,14 +66,15 @@ pub fn inputs(visit: &Visit<'_>, request: &Request<'_>) -> Html {
             label {
                 "Date" small { "As in the bank statement or your books." }
                 input type="date" name="date" value=(form.date) required
-                    max=(request.now.date().to_string());
+                    max=(request.now.date().to_string())
+                    data-today=(if action == Action::Correct { "max" } else { "default" });
             }
         }
         @if action.has_payment_date() {
             label {
                 "Paid on" small { "As the provider shows it. Leave it empty if it shows no day." }
                 input type="date" name="date" value=(form.date)
-                    max=(request.now.date().to_string());
+                    max=(request.now.date().to_string()) data-today="max";
             }
         }
         @if action == Action::Defer {

@@ -15,10 +15,12 @@ use crate::words::sentence;
 const REFUSED: &str = "Refused. Nothing was changed.";
 const NOT_YET: &str = "Nothing was changed yet.";
 /// The fields of the API with which a refusal can begin, and their names in a form.
-const FIELD_LABELS: [(&str, &str); 3] = [
+const FIELD_LABELS: [(&str, &str); 5] = [
     ("amount_minor", "the amount"),
     ("entry_id", "the reference"),
     ("to_invoice_id", "the other invoice's id"),
+    ("until", "the day"),
+    ("note", "the reason"),
 ];
 
 /// Returns the HTTP status and the notice for an error. `currency` is the invoice's, or empty.

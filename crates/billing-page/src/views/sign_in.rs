@@ -5,16 +5,36 @@ use http::{HeaderValue, StatusCode, header::WWW_AUTHENTICATE};
 use maud::html;
 
 use super::layout;
+use crate::visit::Fields;
 use crate::words::sentence;
 
+/// The field with which a posted form only asks to be shown again.
+const PREVIEW: &str = "preview";
+
+/// Whether a posted sign-in has the fields of an action's form too.
+pub fn has_unsent(fields: &Fields) -> bool {
+    !fields.get(PREVIEW).is_empty()
+}
+
 /// Renders the sign-in form with the HTTP status `code`. After the sign-in, the browser goes to
-/// `next`. `problem` may be empty.
-pub fn form(code: StatusCode, next: &str, problem: &str) -> Response {
+/// `next`. `problem` may be empty. The sign-in carries the fields of an `unsent` form along.
+pub fn form(code: StatusCode, next: &str, problem: &str, unsent: Option<&Fields>) -> Response {
     let main = html! {
         form #sign-in .card.dialog method="post" action="/sign-in" {
             h1 { "Sign in" }
             @if !problem.is_empty() { p.banner.bad role="alert" { (sentence(problem)) } }
             input type="hidden" name="next" value=(next);
+            @if let Some(fields) = unsent {
+                p.banner.warn {
+                    "Nothing was saved. After the sign-in, your form comes back with its values."
+                }
+                input type="hidden" name=(PREVIEW) value="1";
+                @for (name, value) in fields.iter() {
+                    @if !matches!(name, "next" | "token" | PREVIEW) {
+                        input type="hidden" name=(name) value=(value);
+                    }
+                }
+            }
             label {
                 "Token"
                 input type="password" name="token" required autofocus

@@ -2,6 +2,7 @@
 //! checks. Needs `chromium` on the PATH, and the packages of package.json in NODE_PATH.
 
 mod both_tools;
+mod races;
 mod returns;
 mod search;
 mod stalled;
@@ -113,6 +114,49 @@ async fn a_clerk_answers_for_an_application_that_charges_by_itself() -> Result<(
     wait_until("a look-up counts", TIMEOUT, may_look_up).await?;
     browse(cluster, 1, "own.js", &[])?;
     cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the browser"]
+async fn a_new_clerk_reads_nothing_false() -> Result<()> {
+    use billing_client::{ChargeOutcome, OwnCharge, PaymentFailure, PaymentNews};
+    if !has_browser() {
+        return Ok(());
+    }
+    let mut test = Office::with_http(1).await?;
+    let client = &test.cluster.client;
+    let failed = ChargeOutcome::PaymentFailed {
+        payment_id: "tr_1".to_owned(),
+        failure: PaymentFailure::new("insufficient_funds").retry_in(Duration::from_secs(1)),
+    };
+    let long_id = format!("pi_{}", "3Nk8".repeat(15));
+    for (id, customer, outcome) in [
+        ("back", "bea", ChargeOutcome::charged("pi_back")),
+        ("long", "leo", ChargeOutcome::charged(&long_id)),
+        ("later", "lia", failed),
+        ("later", "lia", ChargeOutcome::charged("tr_2")),
+        ("named-twice", "tom", ChargeOutcome::charged("pi_1")),
+        ("unknown", "tom", ChargeOutcome::Unknown("504".to_owned())),
+        ("declined", "dan", declined_for_good("expired_card")),
+    ] {
+        let charge = OwnCharge::new(id, 4_900, "EUR", customer);
+        wait_until("a permission", TIMEOUT, async || {
+            let send = |_| async { Ok(outcome.clone()) };
+            let result = client.charge_once(&charge, "app/1", send).await?;
+            Ok(result.outcome.is_some())
+        })
+        .await?;
+    }
+    let second_id = PaymentNews::succeeded("named-twice", "ch_1", None);
+    client.report_payment(second_id).await?;
+    ctl(
+        &test,
+        "lease acquire report-1 --ttl 5m --holder ana",
+        0,
+        &[],
+    )?;
+    browse(&test.cluster, 1, "new_clerk.js", &[])?;
+    test.cluster.stop().await
 }
 
 #[tokio::test(flavor = "multi_thread")]

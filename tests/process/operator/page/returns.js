@@ -37,3 +37,26 @@ test("a clerk records a return once, finds its payment again, and reverses it", 
   assert.equal(get("inv-0").status, "PAID");
   assert.match(await page.locator("li", { hasText: "is reversed" }).innerText(), /dee/);
 });
+
+test("a form that is sent after a sign-out saves nothing, and comes back", async (t) => {
+  const page = await open(t, "/action?do=refund&id=inv-1");
+  const signIn = async (token) => {
+    await page.getByLabel("Token").fill(token);
+    await press(page, "Sign in");
+  };
+  const token = fs.readFileSync("dee.token", "utf8");
+  await signIn(token);
+  await fill(page, { amount: "9.00", reference: "re_1" });
+  await press(page, "Show the new balance");
+  await page.context().clearCookies({ name: /^billingd-\d/ });
+  await press(page, "Record a refund");
+  await sees(page, "Nothing was saved");
+  await checkAccessible(page);
+  await signIn("wrong");
+  await signIn(token);
+  const values = ["amount", "reference"].map((name) => page.inputValue(`[name=${name}]`));
+  assert.deepEqual(await Promise.all(values), ["9.00", "re_1"]);
+  assert.equal(get("inv-1").balance.refunded_minor, 0);
+  await confirm(page);
+  assert.equal(get("inv-1").balance.refunded_minor, 900);
+});

@@ -4,7 +4,7 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use billing_client::v1::InvoiceStatus;
+use billing_client::v1::{self, InvoiceStatus};
 use billing_client::{Client, PaymentNews, Token};
 use billing_explain::facts::InvoiceFacts;
 use billing_testkit::harness::application::{Application, Fate, TOTAL};
@@ -98,7 +98,7 @@ struct Filled {
     form: String,
 }
 
-fn version(form: Response) -> Result<String> {
+pub(super) fn version(form: Response) -> Result<String> {
     let html = form.ok()?.body;
     let after = html.split_once("name=\"version\" value=\"");
     let version = after.and_then(|(_, rest)| rest.split('"').next());
@@ -138,6 +138,38 @@ async fn a_clerks_return_counts_once_and_can_be_reversed() -> Result<()> {
         let page = desk.page(&id).await?;
         ensure!(page.contains(words), "no {words}: {page}");
     }
+    desk.cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_typed_return_or_refund_counts_where_its_payment_does() -> Result<()> {
+    let mut desk = Desk::start().await?;
+    for (action, id, fields) in [
+        (
+            "return",
+            "inv-0",
+            "payment=pay_0&amount=80.00&reference=dp_0",
+        ),
+        (
+            "refund",
+            "inv-1",
+            "payment=pay_1&amount=9.00&reference=re_1",
+        ),
+        ("transfer", "inv-0", "amount=30.00&reference=bank"),
+        ("refund", "inv-0", "payment=bank&amount=5.00&reference=back"),
+    ] {
+        let form = desk.fill(action, id, fields).await?;
+        assert_eq!(desk.submit(&form).await?, 303, "{action} {id}");
+    }
+    let request = v1::ListMovementsRequest::default();
+    let movements = desk.cluster.client.list_movements(request).await?.movements;
+    let sum = |by_transfer: bool| -> i64 {
+        let rows = movements
+            .iter()
+            .filter(|row| row.by_transfer == by_transfer);
+        rows.map(|row| row.amount_minor).sum()
+    };
+    assert_eq!((sum(false), sum(true)), (15_100, 2_500));
     desk.cluster.stop().await
 }
 

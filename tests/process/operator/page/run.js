@@ -146,7 +146,7 @@ test("an operator's mistakes are refused", async (t) => {
   await sees(page, "pays through pi_doubt");
   await page.getByRole("checkbox").check();
   await confirm(page, {});
-  await sees(page, "An operator confirmed payment pi_other");
+  await sees(page, "A person confirmed payment pi_other");
   assert.equal(await page.getByText("The provider confirmed").count(), 0);
   assert.match(billingctl("invoice explain twice"), /The provider confirmed payment pi_twice/);
 

@@ -44,6 +44,12 @@ async fn the_search_finds_references_and_payments_that_do_not_count() -> Result<
         charge(cluster, id, ChargeOutcome::pending(payment, TIMEOUT)).await?;
     }
     charge(cluster, "back", ChargeOutcome::charged("debit_79")).await?;
+    let at_once = ChargeOutcome::PaymentFailed {
+        payment_id: "tr_1".to_owned(),
+        failure: PaymentFailure::new("no_funds").retry_in(Duration::from_secs(1)),
+    };
+    charge(cluster, "later", at_once).await?;
+    charge(cluster, "later", ChargeOutcome::charged("tr_2")).await?;
     for news in [
         PaymentNews::failed("failed", "debit_78", PaymentFailure::new("no_funds")),
         PaymentNews::returned("back", "debit_79", "ret_1", TOTAL),
@@ -61,6 +67,7 @@ async fn the_search_finds_references_and_payments_that_do_not_count() -> Result<
         ("local.2.running", "running"),
         ("debit_78", "failed"),
         ("debit_79", "back"),
+        ("tr_1", "later"),
     ] {
         let address = format!("/invoice?id={id}&q={text}");
         assert_eq!(search(cluster, text).await?, address);
@@ -74,6 +81,7 @@ async fn the_search_finds_references_and_payments_that_do_not_count() -> Result<
         ("it_77", "running"),
         (&newest, "running"),
         ("it_78", "failed"),
+        ("r_1", "later"),
     ] {
         let list = page(cluster, &format!("/invoices?q={text}")).await?;
         ensure!(
