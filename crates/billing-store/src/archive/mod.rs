@@ -86,8 +86,9 @@ const INDEXED: PositionTable = TableDefinition::new("indexed");
 /// 0.4 have the key 0 and the table `sums`, and 0.5 has 3 and `sums 2`. They stay, so those versions
 /// can continue their index.
 const INDEXED_INVOICES: u8 = 4;
-/// The key of the invoices in [`INDEXED`] for [`Archive::start_second_index`].
-const INDEXED_SECOND: u8 = 5;
+/// The key of the invoices in [`INDEXED`] for [`Archive::start_second_index`]. Version 0.8 has the
+/// key 5, and derives fewer names.
+const INDEXED_SECOND: u8 = 6;
 
 /// The three kinds of rows in the archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

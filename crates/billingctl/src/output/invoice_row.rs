@@ -39,12 +39,7 @@ impl Row for InvoiceRow {
         let lease = sent.lease.as_ref();
         vec![
             state.invoice_id().to_owned(),
-            // CSV and JSON keep the status PROCESSING for such an id.
-            if state.is_only_leased() {
-                "LEASED".to_owned()
-            } else {
-                status(sent.status)
-            },
+            status(sent.status),
             self.mode(),
             state.total_text(),
             state.to_collect_text(),

@@ -49,7 +49,7 @@ test("the overview shows each sum and each reason, and no zero", async (t) => {
 
 test("an id that is only leased is in no list and no count", async (t) => {
   const page = await open(t, "/invoices");
-  assert.match(billingctl("invoice list"), /nightly-job/);
+  assert.match(billingctl("lease list"), /nightly-job/);
   const listed = await ids(page);
   assert(!listed.includes("nightly-job"));
   await sees(page, new RegExp(`^All ${listed.length}$`));

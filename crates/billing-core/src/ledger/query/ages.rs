@@ -44,7 +44,10 @@ impl Ledger {
                     .pop()
                     .map(|(key, _)| key.0),
             ),
-            InvoiceStatus::Processing => page(|invoice| Some(invoice.slot.lease()?.granted_wall)),
+            InvoiceStatus::Processing => page(|invoice| {
+                let lease = invoice.slot.lease().filter(|_| !invoice.is_lease_only())?;
+                Some(lease.granted_wall)
+            }),
             InvoiceStatus::InDoubt => page(|invoice| {
                 let awaits_look_up = invoice
                     .unresolved_attempt()

@@ -319,7 +319,7 @@ impl Ledger {
     }
 
     /// Returns a page of the invoices in memory that match the filter. The page is ordered by id,
-    /// and begins above `after`.
+    /// and begins above `after`. An id that is only leased is no invoice.
     #[must_use]
     pub fn invoices(
         &self,
@@ -327,7 +327,10 @@ impl Ledger {
         after: Option<&InvoiceId>,
         limit: usize,
     ) -> ScanPage<InvoiceView> {
-        let show = |id: &InvoiceId| self.invoice_if(filter, id);
+        let show = |id: &InvoiceId| {
+            let invoice = self.matching(filter, id)?;
+            (!invoice.is_lease_only()).then(|| self.view(&invoice))
+        };
         if let Some(key) = filter.key() {
             let ids = self.index.listings.ids_with(&key, after);
             return scan(ids, limit, show);
@@ -355,11 +358,12 @@ impl Ledger {
     /// their provider object.
     #[must_use]
     pub fn pending_retries(&self) -> u64 {
-        let pending = self.index.count(InvoiceStatus::Pending);
+        let pending = self.index.invoice_count(InvoiceStatus::Pending);
         pending.saturating_sub(self.index.due.len() as u64)
     }
 
-    /// Returns the number of records in each status, archived or not, including zeros.
+    /// Returns the number of invoices in each status, archived or not, including zeros. An id that
+    /// is only leased does not count.
     #[must_use]
     pub fn counts(&self) -> [(InvoiceStatus, u64); InvoiceStatus::ALL.len()] {
         let archived = &self.archive.totals.counts;
@@ -371,7 +375,7 @@ impl Ledger {
             } else {
                 0
             };
-            let count = self.index.count(status) + archived;
+            let count = self.index.invoice_count(status) + archived;
             (status, count)
         })
     }

@@ -3,21 +3,15 @@
 use billing_types::{InvoiceStatus, WallTime, Workload};
 
 use crate::ledger::Ledger;
-use crate::ledger::record::Invoice;
 
 impl Ledger {
     /// Counts the invoices at the time `wall`. The caller passes it because the ledger's own time
     /// stands still while the cluster is idle.
     ///
-    /// Reads every lease and every queued invoice, so call it on a copy of the ledger.
+    /// Reads every queued invoice, so call it on a copy of the ledger.
     #[must_use]
     pub fn workload(&self, wall: WallTime) -> Workload {
         let wall = wall.max(self.cx.wall_earliest());
-        let only_leased = self
-            .index
-            .listed(InvoiceStatus::Processing)
-            .iter_after(None)
-            .filter(|id| self.invoice(id).is_some_and(Invoice::is_lease_only));
         let not_due = self
             .index
             .due
@@ -32,7 +26,6 @@ impl Ledger {
         for (status, count) in self.counts() {
             counts[status as usize] = count;
         }
-        counts[InvoiceStatus::Processing as usize] -= only_leased.count() as u64;
         let mut workload = Workload::new(counts);
         workload.not_due = not_due.count() as u64;
         workload.retries = self.pending_retries();

@@ -183,6 +183,8 @@ pub(crate) struct IndexEntries {
     pub status: Option<InvoiceStatus>,
     /// The record outlasts its lease: it is more than an id that is only leased.
     pub lasting: bool,
+    /// The record has a status, but it is no invoice: clients only lease its id, or wait for it.
+    pub only_leased: bool,
     /// For PENDING invoices whose back-off is over.
     pub due: Option<DueKey>,
     /// For PAID and CANCELLED invoices that can be archived: the last token granted.

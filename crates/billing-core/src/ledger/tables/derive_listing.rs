@@ -1,7 +1,9 @@
 //! Derives an invoice's listing from its stored fields. A node derives the same from an archived
 //! record.
 
-use billing_types::{Currency, Day, EntryView, Fact, FactKind, InvoiceStatus, Movement, Reference};
+use billing_types::{
+    Currency, Day, EntryKind, EntryView, Fact, FactKind, InvoiceStatus, Movement, Reference,
+};
 
 use super::listing::{CustomerKeys, DayAmount, Group, Listing};
 use super::own_names::OwnNames;
@@ -19,14 +21,15 @@ impl Listing {
         let sequence = submission.map_or(0, |submission| submission.sequence);
         let charged = invoice.charges.iter().map(|charge| &charge.reference);
         let amounts = amounts(invoice).or_else(|| awaiting(invoice));
+        let movements = invoice.movements();
         Self {
             sequence: (!invoice.is_lease_only()).then_some(sequence),
             customer: CustomerKeys::of(invoice),
             references: charged.chain(later_payment_ids(invoice)).cloned().collect(),
-            own_names: OwnNames::of(invoice),
+            own_names: OwnNames::of(invoice).with_entries(&movements),
             groups: amounts.map(groups_above_zero).unwrap_or_default(),
             due_on: submission.map(|submission| Day::of(submission.due_at)),
-            movements: invoice.movements().iter().map(DayAmount::of).collect(),
+            movements: movements.iter().map(DayAmount::of).collect(),
             other_money_months: invoice
                 .other_money_changes()
                 .iter()
@@ -78,6 +81,23 @@ impl OwnNames {
         Self {
             attempt_last: invoice.slot.number_last().into(),
             payments: payments.into(),
+        }
+    }
+
+    /// Adds the ids of the transfers, refunds and returns in small letters, so that a tool finds
+    /// the invoice that has an id, in whichever letter case a person types it.
+    fn with_entries(self, movements: &[Movement]) -> Self {
+        let mut names = self.payments.into_vec();
+        for movement in movements {
+            if movement.kind != EntryKind::Payment {
+                names.extend(Reference::new(&movement.entry.as_str().to_lowercase()));
+            }
+        }
+        names.sort_unstable();
+        names.dedup();
+        Self {
+            attempt_last: self.attempt_last,
+            payments: names.into(),
         }
     }
 }

@@ -26,6 +26,8 @@ const PAYMENTS_PER_ATTEMPT: usize = 3;
 #[derive(Clone, Default)]
 pub(crate) struct Index {
     pub counts: [u64; InvoiceStatus::ALL.len()],
+    /// The part of `counts` that stands for ids which are only leased.
+    pub only_leased: [u64; InvoiceStatus::ALL.len()],
     /// The ids of all records that stay when their lease ends. An id that is only leased is only in
     /// `by_status`.
     pub lasting: CowMap<InvoiceId, ()>,
@@ -73,6 +75,11 @@ impl Index {
         self.counts[status as usize]
     }
 
+    /// Like [`Index::count`], without the ids that are only leased.
+    pub fn invoice_count(&self, status: InvoiceStatus) -> u64 {
+        self.count(status) - self.only_leased[status as usize]
+    }
+
     /// Replaces an invoice's entries `old` by `new` in the counts by status and in every index of
     /// invoices, except `listings`.
     pub fn update(&mut self, id: &InvoiceId, old: IndexEntries, new: IndexEntries) {
@@ -89,6 +96,12 @@ impl Index {
                     self.by_status[status as usize].insert(id.clone());
                 }
             }
+        }
+        if let Some(status) = old.status.filter(|_| old.only_leased) {
+            self.only_leased[status as usize] -= 1;
+        }
+        if let Some(status) = new.status.filter(|_| new.only_leased) {
+            self.only_leased[status as usize] += 1;
         }
         if old.lasting && !new.lasting {
             self.lasting.remove(id);
@@ -280,6 +293,7 @@ pub(super) fn index_entries(invoice: &Invoice, now: ClusterTime) -> IndexEntries
     let mut entries = IndexEntries {
         status: (!invoice.is_hidden()).then_some(status),
         lasting: !invoice.is_lease_only() || invoice.has_memory(),
+        only_leased: invoice.is_lease_only() && !invoice.is_hidden(),
         closing: invoice.object_to_close().is_some(),
         ..IndexEntries::default()
     };

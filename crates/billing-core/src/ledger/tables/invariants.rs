@@ -141,7 +141,7 @@ impl Index {
             };
         }
         must!(
-            self.counts == wanted.counts,
+            self.counts == wanted.counts && self.only_leased == wanted.only_leased,
             "I2",
             "the counts by status differ from the records"
         );

@@ -260,8 +260,9 @@ impl Listing {
         self.customer.id.as_ref()
     }
 
-    /// Returns the references of the invoice's own attempts, and the ids of its own payments that
-    /// have no search key. The references depend on the ledger's id.
+    /// Returns the references of the invoice's own attempts, the ids of its own payments that have
+    /// no search key, and those of its transfers, refunds and returns in small letters. The
+    /// references depend on the ledger's id.
     #[must_use]
     pub fn own_names(&self, ledger: &LedgerId, id: &InvoiceId) -> Vec<String> {
         self.own_names.without(&OwnNames::default(), ledger, id)

@@ -196,7 +196,8 @@ impl Listings {
 
 impl Ledger {
     /// Returns up to `max` invoices in memory that have a payment with this id, in any state, or an
-    /// own attempt with this reference. An invoice may be one that only has early news.
+    /// own attempt with this reference. A name in small letters also finds a transfer, a refund or a
+    /// return. An invoice may be one that only has early news.
     #[must_use]
     pub fn invoices_with_name(&self, name: &Reference, max: usize) -> Vec<InvoiceId> {
         let listings = &self.index.listings;

@@ -1,6 +1,7 @@
 //! Finds an application's invoice by what its provider shows: the reference of an attempt, or the
-//! id of a payment that does not count. `SearchKey::Reference` has those that count. Nothing
-//! here is part of the replicated state.
+//! id of a payment that does not count. `SearchKey::Reference` has those that count. Also finds
+//! any invoice by the id of a transfer, a refund or a return in small letters. Nothing here is part
+//! of the replicated state.
 
 use std::ops::RangeInclusive;
 

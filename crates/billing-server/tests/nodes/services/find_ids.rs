@@ -29,13 +29,16 @@ async fn fill(client: &Client) -> Result<Vec<String>> {
     pay(client, "back", "pay_2").await?;
     for news in [
         failed,
-        PaymentNews::returned("back", "pay_2", "ret_1", TOTAL_MINOR),
+        PaymentNews::returned("back", "pay_2", "RET_1", TOTAL_MINOR),
+        PaymentNews::refunded("paid", "pay_1", "Re_1", 100),
         PaymentNews::pending("early", "pay_3", None),
     ] {
         client.report_payment(news).await?;
     }
     let reference = IdempotencyKey::parse(&key)?.reference();
-    let names = ["pay_1", &reference, "pay_0", "unknown", "pay_2", "pay_3"];
+    let names = [
+        "pay_1", &reference, "pay_0", "unknown", "pay_2", "pay_3", "ret_1", "re_1",
+    ];
     Ok(names.map(str::to_owned).into())
 }
 
@@ -52,7 +55,9 @@ async fn check(client: &Client, names: &[String]) -> Result<()> {
             (1, "paid"),
             (2, "paid"),
             (4, "back"),
-            (5, "early")
+            (5, "early"),
+            (6, "back"),
+            (7, "paid")
         ]
     );
     Ok(())
