@@ -5,7 +5,7 @@ use billing_explain::cause::Cause;
 use billing_explain::choices::{self, Confirmation, RefundRoute, Standing, Statement, choices};
 use billing_explain::decline::{self, Remedy};
 use billing_explain::facts::{ActionFacts, EntryFacts, InvoiceFacts};
-use billing_proto::v1::{ActionKind, InvoiceStatus, PersonReason, VoidReason};
+use billing_proto::v1::{ActionKind, EntryKind, InvoiceStatus, PersonReason, VoidReason};
 
 use crate::visit::{Visit, version_of};
 
@@ -296,8 +296,15 @@ impl Action {
         matches!(self, Retry | RetryWithNewMethod | RetryWithDefault)
     }
 
-    pub fn records_payment(self) -> bool {
-        matches!(self, Action::Charged | Action::Transfer)
+    /// Returns the kind of money that it records. None: it records no money that has moved.
+    pub fn recorded_money(self) -> Option<EntryKind> {
+        match self {
+            Action::Charged => Some(EntryKind::Payment),
+            Action::Transfer => Some(EntryKind::Transfer),
+            Action::Refund => Some(EntryKind::Refund),
+            Action::Return => Some(EntryKind::Dispute),
+            _ => None,
+        }
     }
 
     /// Returns the recorded entries of which the operator picks one. Empty: the action needs none,

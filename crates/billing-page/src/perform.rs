@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use billing_env::within;
 use billing_explain::facts::InvoiceFacts;
-use billing_explain::invoice::id;
-use billing_explain::slips::pays_other_invoice;
+use billing_explain::slips::{indexed_names, used_by_other_invoice};
+use billing_proto::v1::search_service_client::SearchServiceClient;
 use billing_proto::{Failure, v1};
 use billing_types::{Reference, limits::ALL_PROVIDERS};
 use tonic::Status;
@@ -70,8 +70,11 @@ async fn change_invoice(
 ) -> Result<(), ActionError> {
     let checks_reference = action.has_reference() && form.insist != form.reference;
     let mut suspected = Vec::new();
-    if checks_reference && action.records_payment() && Reference::new(&form.reference).is_ok() {
-        let search = other_invoice_paid_by(visit, &form.reference);
+    if checks_reference
+        && let Some(kind) = action.recorded_money()
+        && Reference::new(&form.reference).is_ok()
+    {
+        let search = other_invoice_with(visit, kind, &form.reference);
         let too_slow = "The search for other invoices with this reference took too long.";
         let found = within(&*visit.site.env.clock, SEARCH_TIME_MAX, search).await;
         suspected.extend(
@@ -156,31 +159,30 @@ fn failed_call(nth: usize, parts: &[Part], status: Status) -> ActionError {
     }
 }
 
-/// A sentence about another invoice with this payment. None: there is none.
-async fn other_invoice_paid_by(
+/// A sentence about another invoice that has money of this kind under this reference. None: there
+/// is none.
+async fn other_invoice_with(
     visit: &Visit<'_>,
+    kind: v1::EntryKind,
     reference: &str,
 ) -> Result<Option<String>, Status> {
     let own_id = visit.query.get("id");
-    let mut request = v1::FindInvoicesRequest {
-        reference: reference.to_owned(),
-        ..Default::default()
+    let request = v1::FindInvoiceIdsRequest {
+        names: indexed_names(reference),
+        stale_ok: false,
     };
-    let mut holders = Vec::new();
-    loop {
-        let page = visit
-            .api
-            .invoices()
-            .find_invoices(request.clone())
-            .await?
-            .into_inner();
-        holders.extend(page.invoices.iter().map(id));
-        if page.next_page_token.is_empty() {
-            let slip = pays_other_invoice(own_id, reference, &holders);
-            return Ok(slip.as_ref().map(suspicion));
-        }
-        request.page_token = page.next_page_token;
+    let mut searches = SearchServiceClient::new(visit.api.clone());
+    let answer = searches.find_invoice_ids(request).await?.into_inner();
+    if answer.unindexed_records > 0 {
+        let unchecked = "The node is still indexing its archive, so billingd cannot tell whether \
+                         another invoice has this reference.";
+        return Ok(Some(unchecked.to_owned()));
     }
+    let mut ids = vec![own_id.to_owned()];
+    ids.extend(answer.found.into_iter().map(|found| found.invoice_id));
+    let found = visit.api.invoices_by_id(ids).await?;
+    let slip = used_by_other_invoice(own_id, kind, reference, &found);
+    Ok(slip.as_ref().map(suspicion))
 }
 
 async fn change_cluster(

@@ -72,7 +72,9 @@ pub fn suspicions(request: &Request<'_>, new: &EntryFacts) -> Vec<String> {
 pub fn suspicion(slip: &Slip) -> String {
     // An id that begins a sentence must keep its letter case.
     match slip {
-        Slip::PaysOtherInvoice { .. } => format!("The reference {slip}."),
+        Slip::PaysOtherInvoice { .. } | Slip::GoneBackOnOtherInvoice { .. } => {
+            format!("The reference {slip}.")
+        }
         Slip::RefundAtStripe { .. } => format!(
             "{slip}. A refund there counts twice unless you record it under Stripe's id, which \
              begins with re_."
@@ -87,8 +89,10 @@ pub fn suspicion(slip: &Slip) -> String {
         Slip::MayBeOtherMoney { .. } => {
             format!("{slip}. If your application has booked it, do not record it here.")
         }
-        Slip::OtherObject { .. } | Slip::DebitRunning | Slip::Resembles { .. } => {
-            sentence(&slip.to_string())
-        }
+        Slip::OtherObject { .. }
+        | Slip::DebitRunning
+        | Slip::Resembles { .. }
+        | Slip::OtherLetterCase { .. }
+        | Slip::SameTransfer { .. } => sentence(&slip.to_string()),
     }
 }

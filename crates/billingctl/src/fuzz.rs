@@ -50,6 +50,7 @@ pub fn payments(bytes: &[u8]) {
         bytes,
         &Options::default(),
         &Default::default(),
+        Some(&jiff::tz::TimeZone::UTC),
         jiff::civil::Date::MAX,
     ) else {
         return;

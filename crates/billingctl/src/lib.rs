@@ -119,6 +119,7 @@ fn parse(args: Vec<OsString>, columns: usize) -> Result<Cli, clap::Error> {
         .map_err(|error| args::with_suggestions(error, &args))?;
     Cli::from_arg_matches(&matches)
         .and_then(|cli| args::refuse_empty_command(cli, &args))
+        .and_then(|cli| args::refuse_key_before_resolve(cli, &args))
         .map_err(|error| error.format(&mut command))
 }
 

@@ -123,6 +123,20 @@ pub(super) fn answer(answers: &mut Answers<Node>) {
                 && (provider.is_empty() || provider == "stripe" && state.attempts > 0)
         }))
     });
+    answers.unary(|_, request: v1::FindInvoiceIdsRequest| {
+        let mut answer = v1::FindInvoiceIdsResponse::default();
+        for (name_index, name) in (0..).zip(&request.names) {
+            for id in INVOICES {
+                if state(id).charge_references.contains(name) {
+                    answer.found.push(v1::find_invoice_ids_response::Found {
+                        name_index,
+                        invoice_id: id.to_owned(),
+                    });
+                }
+            }
+        }
+        Ok(answer)
+    });
     answers.unary(|_, request: v1::GetInvoiceHistoryRequest| {
         scripted_error(&request.invoice_id)?;
         if request.invoice_id == names::INVOICE {

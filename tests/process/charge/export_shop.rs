@@ -13,7 +13,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 
 const HEADER: &str = "payment_id,status,date,amount,currency,reference,invoice_id,return_id";
-pub const LOAD: &str = "charge resolve --file export.csv --yes";
+pub const LOAD: &str = "charge resolve --file export.csv --time-zone UTC --yes";
 
 /// What becomes of the application's request.
 #[derive(Clone, Copy, PartialEq)]

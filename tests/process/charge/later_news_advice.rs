@@ -300,7 +300,7 @@ async fn news_that_is_not_recorded_is_typed_in_and_checked() -> Result<()> {
     let record = advised(&cluster, "less", "record its true amount")?;
     follow(&cluster, "less", "with a lower amount", "PAID")?;
     let record = record.replace("AMOUNT", "20.00");
-    shell(&cluster, &record.replace("REFUND_ID", "re_1-2"))?.expect(0, &["PAID"])?;
+    shell(&cluster, &record.replace("REFUND_ID", "re_1-3"))?.expect(0, &["PAID"])?;
 
     // An overpayment gets no refund before the news is checked.
     pay(&cluster, "over").await?;

@@ -277,7 +277,7 @@ async fn the_steps_after_a_restore_charge_each_invoice_once() -> Result<()> {
     for (position, (id, minor)) in app.payments().iter().enumerate() {
         let key = if id == "old-keyed" { &key } else { "" };
         let amount = minor / 100;
-        export += &format!("pay_{position},succeeded,{today},{amount}.00,EUR,{id},{key}\n");
+        export += &format!("pay_{position},succeeded,{today}Z,{amount}.00,EUR,{id},{key}\n");
     }
     // Nothing may be lost for the lack of the last line break.
     std::fs::write(cluster.folder().join("export.csv"), export.trim_end())?;

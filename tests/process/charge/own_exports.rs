@@ -40,7 +40,7 @@ async fn one_command_resolves_an_outage_of_200_invoices() -> Result<()> {
     shop.write(&lines)?;
 
     let audit = shop.audit().await?;
-    let command = format!("charge resolve --file export.csv {period}");
+    let command = format!("charge resolve --file export.csv --time-zone UTC {period}");
     let words = ["would_record", "would_end", "pay-mug"];
     shop.ctl(&format!("{command} --dry-run"), 0, &words).await?;
     let words = ["records 100 lines, and ends 100 attempts", "--yes"];
@@ -141,6 +141,7 @@ async fn an_export_that_may_hide_a_payment_ends_no_attempt() -> Result<()> {
     let future = format!("{since} --complete-before 2999-01-01T00:00Z");
     shop.ctl(&future, 1, &["is in the future"]).await?;
     let day = format!("{since} --complete-before {}", today());
+    let day = day.replace(" --time-zone UTC", "");
     shop.ctl(&day, 2, &["has no time zone"]).await?;
     let now = Timestamp::now();
     let start = now - Duration::from_secs(1);

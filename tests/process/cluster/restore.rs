@@ -148,7 +148,8 @@ async fn bring_up_to_date(cluster: &Cluster, load: &mut OwnChargeLoad) -> Result
     // Step 3: the provider's export.
     let today = jiff::Timestamp::now().strftime("%Y-%m-%d").to_string();
     fs::write(cluster.folder().join("export.csv"), books.export(&today))?;
-    billingctl(cluster, "charge resolve --file export.csv --yes", 0, &[]).await?;
+    let resolve = "charge resolve --file export.csv --time-zone UTC --yes";
+    billingctl(cluster, resolve, 0, &[]).await?;
 
     // Step 4: no invoice that will be charged has a payment. An attempt of the backup that has no
     // payment stays open and blocks its invoice, also if a later attempt has paid that.

@@ -393,7 +393,8 @@ async fn callers_without_the_right_credentials_are_told_at_once() -> Result<()> 
          whoami --endpoints 127.0.0.1:{raft_port} {ANA}        => 2 => role node
          cluster status --cacert tls/ca.crt --cert tls/ana.crt => 2 => --key (or BILLINGCTL_KEY)
          doctor --cacert missing                               => 2 => missing: No such file
-         {ANA} {resolve}                                       => 1 => inv-9
+         {ANA} {resolve}                                       => 2 => --tls-key
+         --cacert tls/ca.crt --cert tls/ana.crt --tls-key tls/ana.key {resolve} => 1 => inv-9
          {resolve} --cacert tls/ca.crt --cert tls/ana.crt      => 2 => --tls-key
          {resolve} --cacert tls/ca.crt --cert tls/ana.crt --tls-key tls/ana.key => 1 => inv-9"
     );

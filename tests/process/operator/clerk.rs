@@ -15,7 +15,7 @@ use crate::shared::pages::DAILY_WORK;
 use crate::shared::token_cluster::TokenCluster;
 
 const HEADER: &str = "payment_id,status,date,amount,invoice_id,return_id";
-const LOAD: &str = "charge resolve --file export.csv";
+const LOAD: &str = "charge resolve --file export.csv --time-zone UTC";
 const DAY: Duration = Duration::from_hours(24);
 /// The guide says this in the paragraph of each command that a clerk may not run.
 const ONLY_OPERATOR: &str = "Only an operator";

@@ -17,5 +17,6 @@ mod proxy;
 mod results;
 mod traces;
 mod transfer_files;
+mod typed_values;
 mod undo;
 mod wrong_ports;

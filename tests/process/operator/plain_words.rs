@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use billing_testkit::harness::steps::run_in;
 
-use crate::office::{Office, ctl};
+use crate::office::{Office, ctl, submit};
 
 #[tokio::test]
 async fn a_plain_lease_is_no_invoice_and_its_ttl_has_a_unit() -> Result<()> {
@@ -14,9 +14,29 @@ async fn a_plain_lease_is_no_invoice_and_its_ttl_has_a_unit() -> Result<()> {
     let above_max = "lease acquire job --ttl 2m";
     ctl(&test, above_max, 1, &["--ttl must be at most 1m"])?;
     ctl(&test, "lease acquire job --ttl 1m", 0, &[])?;
-    ctl(&test, "invoice list", 0, &["LEASED"])?;
-    ctl(&test, "invoice list -o csv", 0, &["PROCESSING"])?;
-    ctl(&test, "invoice list -o json", 0, &["PROCESSING"])?;
+    ctl(
+        &test,
+        &submit(&test, "a,ana,8000,EUR\nb,ben,8000,EUR")?,
+        0,
+        &[],
+    )?;
+    ctl(&test, "lease acquire b --ttl 1m", 0, &[])?;
+    for (line, ids) in [
+        ("invoice list", "a\nb\n"),
+        ("invoice list --unpaid", "a\nb\n"),
+        ("invoice list --status PROCESSING", "b\n"),
+        ("invoice find job", ""),
+    ] {
+        assert_eq!(
+            ctl(&test, &format!("{line} -o name"), 0, &[])?,
+            ids,
+            "{line}"
+        );
+    }
+    ctl(&test, "lease list -o name", 0, &["job"])?;
+    let status = test.cluster.client.status().await?;
+    let invoices: u64 = status.invoices.iter().map(|status| status.count).sum();
+    assert_eq!((invoices, status.leases), (2, 2));
     test.cluster.stop().await
 }
 

@@ -9,7 +9,7 @@ use crate::office::{Office, charged, ctl, submit};
 fn load(test: &Office, lines: &str) -> Result<String> {
     let text = format!("Date,Reference,Debit,Credit,invoice_id\n{lines}\n");
     Ok(format!(
-        "invoice paid --file {} --yes",
+        "invoice paid --file {} --time-zone UTC --yes",
         test.write("bank.csv", &text)?
     ))
 }
@@ -27,7 +27,12 @@ async fn an_application_charges_what_a_statement_leaves_open() -> Result<()> {
     ctl(&test, &unmapped, 1, &["may stand under \"Credit\""])?;
     let mapped = format!("{unmapped} --columns amount=Credit");
     let dry_run = mapped.replace("--yes", "--dry-run");
-    ctl(&test, &dry_run, 0, &["pays 90.00 EUR", "200.00 EUR"])?;
+    ctl(
+        &test,
+        &dry_run,
+        0,
+        &["pays 90.00 EUR on 2025-12-03", "200.00 EUR"],
+    )?;
     let said = ["not read: \"Debit\"", "200.00 EUR", "invoice explain c"];
     ctl(&test, &mapped, 0, &said)?;
     let movements = ctl(&test, "invoice movements -o csv", 0, &["2025-11-27"])?;
@@ -82,7 +87,8 @@ async fn a_typed_transfer_does_not_count_again_under_the_text_of_the_bank() -> R
     let command = format!("{} --columns amount=Credit", load(&test, statement)?);
     let dry_run = command.replace("--yes", "--dry-run");
     ctl(&test, &dry_run, 1, &["already as 'transfer 1'"])?;
-    let advice = "invoice paid b --reference s2 --amount '40.00 EUR' --date 2025-11-27";
+    let advice = "invoice paid b --reference s2 --amount '40.00 EUR' --date 2025-11-27 \
+                  --second-transfer";
     let words = [
         "already as 'transfer 1'",
         advice,

@@ -153,7 +153,7 @@ async fn charge_scripts(shop: &mut Shop) -> Result<()> {
     shop.check_paid_once(&["single", "plain", "lost"]).await
 }
 
-/// Without a terminal, `charge resolve --file` needs `--yes`.
+/// Without a terminal, `charge resolve --file` needs `--yes`. The changelog asks for the time zone.
 async fn exports(shop: &mut Shop) -> Result<()> {
     // Another page has used that id.
     let export = fill(&shop.manual.take_all(SHELL, "csv")?, &[("pay_72", "pay_8")])?;
@@ -164,7 +164,7 @@ async fn exports(shop: &mut Shop) -> Result<()> {
         (SHELL, "--complete-since"),
     ] {
         let block = shop.manual.take(page, words)?.replace("desk$ ", "");
-        let script = format!("{} --yes", block.trim_end());
+        let script = format!("{} --time-zone UTC --yes", block.trim_end());
         shop.run(&script, &["pay_71", "kept"]).await?;
     }
     let charge = format!("billingctl charge run inv-7 {DEBT} -- false");

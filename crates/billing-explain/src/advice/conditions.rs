@@ -425,7 +425,7 @@ pub(super) fn warning(audience: Audience, warning: &Warning, currency: &str) -> 
         Warning::DebitCanFail => "note that a bank debit can fail days after it shows".to_owned(),
         Warning::PaymentsMayDiffer => match audience {
             Audience::Clerk => "record any further successful payment as a transfer".to_owned(),
-            Audience::Operator => "add --amount MINOR --currency CODE if it took another amount, \
+            Audience::Operator => "add --amount AMOUNT if it took another amount, \
                                    add --date DAY if it was not paid today, and record any further \
                                    successful one with billingctl invoice paid --amount"
                 .to_owned(),

@@ -86,8 +86,9 @@ pub enum Charge {
     /// preview. Its columns are payment_id, status, date and amount, and optionally currency,
     /// reference, key, invoice_id and return_id. A status is succeeded, pending, failed, returned,
     /// refunded, or reversed for a return or refund that is undone. Convert your provider's file
-    /// to these columns. With --complete-since and --complete-before, the unknown attempts of that
-    /// period end as not charged if the export has no payment for them.
+    /// to these columns. A date without an offset needs --time-zone. With --complete-since and
+    /// --complete-before, the unknown attempts of that period end as not charged if the export has
+    /// no payment for them.
     #[command(group = clap::ArgGroup::new("word").required(true), after_help = RESOLVE_EXAMPLES)]
     Resolve(Box<Resolve>),
     /// Remove a payment, credit note or refund from an invoice's balance. Audited.
@@ -170,16 +171,15 @@ pub struct Resolve {
     /// No money has moved, and none will.
     #[arg(long, group = "word")]
     pub not_charged: bool,
-    /// The amount that moved in minor units (1250 for 12.50), if it is not the attempt's.
+    /// The amount that moved, if it is not the attempt's, with its decimal places: 12.50 or 12,50.
     #[arg(
         long,
-        value_name = "MINOR",
+        value_name = "AMOUNT",
         requires = "charged",
-        requires = "currency",
         conflicts_with_all = ["pending", "failed"]
     )]
-    pub amount: Option<i64>,
-    /// The currency of --amount.
+    pub amount: Option<String>,
+    /// The currency of --amount. Default: the invoice's.
     #[arg(long, value_name = "CODE", requires = "amount")]
     pub currency: Option<String>,
     /// With --charged: when the provider took the money: 2026-12-01, RFC 3339, or yesterday. It

@@ -59,6 +59,10 @@ const INVOICE_TASKS: &[Task] = &[
                 "list",
                 "List invoices. --needs-person shows what waits for you",
             ),
+            (
+                "find",
+                "Find invoices by a payment, a name, an amount or a date",
+            ),
             ("get", "Show an invoice"),
             (
                 "explain",

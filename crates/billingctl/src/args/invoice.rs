@@ -41,6 +41,12 @@ Examples:
 A row has all payments of its invoice. For the money of a month, use
 `billingctl invoice movements`.";
 
+const FIND_EXAMPLES: &str = "\
+Examples:
+  billingctl invoice find pi_3MtwBw
+  billingctl invoice find acme 2026-17
+  billingctl invoice find 249.00 EUR";
+
 const RETRY_EXAMPLES: &str = "\
 Examples:
   billingctl invoice retry inv-7 inv-8
@@ -52,9 +58,10 @@ Examples:
   billingctl invoice paid inv-7 --reference \"bank transfer 4711\"
   billingctl invoice paid inv-8 --reference \"bank transfer 4712\" \\
       --amount 40.00 --date yesterday
-  billingctl invoice paid --file transfers.csv
-  billingctl invoice paid --file bank.csv --columns amount=Credit,date=Booked
-  billingctl invoice paid --file - --yes < transfers.csv
+  billingctl invoice paid --file transfers.csv --time-zone Europe/Berlin
+  billingctl invoice paid --file bank.csv --columns amount=Credit,date=Booked \\
+      --time-zone local --dry-run
+  billingctl invoice paid --file - --time-zone UTC --yes < transfers.csv
   billingctl invoice paid --customer cus-42 --reference \"bank transfer 4713\" \\
       --dry-run
 
@@ -134,6 +141,16 @@ pub enum Invoice {
         #[command(flatten)]
         read: Read,
     },
+    /// Find invoices by an id, a payment, an attempt, a customer, an amount or a date.
+    ///
+    /// This takes what the web UI's search takes. It first looks for the whole text as the id of an
+    /// invoice, a payment, a transfer or a refund, or as the reference or key of an attempt. It then
+    /// looks for each word in the invoices' ids and the customers' names.
+    ///
+    /// If that finds nothing, it reads all invoices, and looks for parts of a payment's id, and for
+    /// whole amounts and dates as `invoice list` shows them.
+    #[command(after_help = FIND_EXAMPLES)]
+    Find(Find),
     /// List invoices, sorted by id.
     #[command(after_help = LIST_EXAMPLES)]
     List(List),
@@ -192,13 +209,18 @@ pub enum Invoice {
     /// another invoice is refused, since that is usually a typing error. So is one that was struck
     /// or undone: only `invoice correct` and `invoice undo` bring it back.
     ///
+    /// A transfer with the amount and day of another one on the invoice needs --second-transfer,
+    /// because two people may have named the same money differently. Without --date, it may be of
+    /// any day.
+    ///
     /// If a charge attempt is open, the payment is recorded and the exit code is 3: a worker
     /// cancels that charge at the provider, and its money may have moved already. An application's
     /// own charge cannot be cancelled: record its payment with `charge resolve`.
     ///
     /// With --file, billingctl shows how many payments there are and asks first; without a
     /// terminal, --yes is needed. Broken and refused lines are reported with their numbers, the
-    /// others are recorded, and the exit code is then 1. Running the same file again is safe.
+    /// others are recorded, and the exit code is then 1. Running the same file again is safe. Its
+    /// dates need --time-zone, unless each has an offset.
     #[command(after_help = PAID_EXAMPLES, override_usage = PAID_USAGE)]
     Paid(Paid),
     /// Record a credit note. Workers charge only what is still open.
@@ -340,6 +362,15 @@ pub struct Submit {
 }
 
 #[derive(Debug, Args)]
+pub struct Find {
+    /// What to search for. An invoice must have every word.
+    #[arg(value_name = "TEXT", required = true, value_parser = NonEmptyStringValueParser::new())]
+    pub words: Vec<String>,
+    #[command(flatten)]
+    pub limit: Limit,
+}
+
+#[derive(Debug, Args)]
 pub struct List {
     /// Only invoices that need a person: for any reason, or for this one.
     #[arg(long, value_name = "REASON", value_parser = person_reason(), ignore_case = true, help_heading = FILTERS)]
@@ -436,12 +467,15 @@ pub struct Paid {
     /// Record a reference that has paid another invoice: one transfer for several invoices.
     #[arg(long)]
     pub other_reference: bool,
+    /// Record the transfer although the invoice has another one with this amount and day.
+    #[arg(long, conflicts_with_all = ["file", "filter"])]
+    pub second_transfer: bool,
     /// The amount that was paid, in the invoice's currency and with its decimal places: 40.00 or
     /// 40,00. Default: all that is open.
-    #[arg(long, value_name = "AMOUNT", conflicts_with_all = ["file", "filter", "dry_run"])]
+    #[arg(long, value_name = "AMOUNT", conflicts_with_all = ["file", "filter"])]
     pub amount: Option<String>,
     /// When the money arrived: 2026-12-01, RFC 3339, or yesterday. Default: now.
-    #[arg(long, value_name = "TIME", conflicts_with_all = ["file", "filter", "dry_run"])]
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["file", "filter"])]
     pub date: Option<TimeArg>,
     /// If the id is not known yet, let the payment wait for its invoice. --amount then names the
     /// currency too: "40.00 EUR".
@@ -636,6 +670,9 @@ pub struct Refunded {
     /// The payment was made at Stripe, but the money went back another way.
     #[arg(long)]
     pub outside_stripe: bool,
+    /// Record an id that another invoice has: one refund for several invoices.
+    #[arg(long)]
+    pub other_reference: bool,
 }
 
 #[derive(Debug, Args)]
@@ -645,6 +682,9 @@ pub struct Returned {
     /// The payment that was taken back, as `invoice get` shows it. Needed if there are several.
     #[arg(long, value_name = "REFERENCE")]
     pub payment: Option<String>,
+    /// Record an id that another invoice has: one return for several invoices.
+    #[arg(long)]
+    pub other_reference: bool,
 }
 
 #[derive(Debug, Args)]

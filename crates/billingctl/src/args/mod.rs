@@ -40,7 +40,7 @@ pub use dev::Dev;
 pub use doctor::Doctor;
 pub use events::Events;
 pub use invoice::{
-    Answer, Cancel, Correct, Credit, Defer, Entry, Generate, Invoice, List, Paid, Preview,
+    Answer, Cancel, Correct, Credit, Defer, Entry, Find, Generate, Invoice, List, Paid, Preview,
     Refunded, Retry, Returned, Split, Submit, Undo,
 };
 pub use lease::{Acquire, Lease, Watch};
@@ -144,11 +144,30 @@ pub fn refuse_empty_command(cli: Cli, args: &[OsString]) -> Result<Cli, clap::Er
     Ok(cli)
 }
 
+/// Refuses `--key` before `charge resolve`. clap would take it for the private key there, and for
+/// the idempotency key after those words.
+pub fn refuse_key_before_resolve(cli: Cli, args: &[OsString]) -> Result<Cli, clap::Error> {
+    let is_key =
+        |word: &OsString| word == "--key" || word.as_encoded_bytes().starts_with(b"--key=");
+    let mut before = args.iter().take_while(|word| *word != "resolve");
+    if matches!(cli.noun, Noun::Charge(Charge::Resolve(_))) && before.any(is_key) {
+        return Err(clap::Error::raw(
+            ErrorKind::ArgumentConflict,
+            "with charge resolve, --key is the idempotency key, and stands after those words; pass \
+             the private key of --cert as --tls-key",
+        ));
+    }
+    Ok(cli)
+}
+
 fn with_note(command: Command, note: &str) -> Command {
-    let text = match command.get_after_help() {
-        Some(own) => format!("{note}\n\n{own}"),
-        None => note.to_owned(),
+    let mut text = match command.get_name() {
+        "resolve" => note.replace("--key,", "--tls-key,"),
+        _ => note.to_owned(),
     };
+    if let Some(own) = command.get_after_help() {
+        text = format!("{text}\n\n{own}");
+    }
     let command = command.after_help(text);
     command.mut_subcommands(|verb| with_note(verb, note))
 }

@@ -29,8 +29,8 @@ pub struct Reason {
 #[derive(Clone, Debug, Default, Args)]
 pub struct Zone {
     /// The time zone of dates, and of times without an offset: a name such as Europe/Berlin, or
-    /// local for that of this machine. Default: UTC, but a time in a file needs an offset or this
-    /// flag.
+    /// local for that of this machine. Default: UTC, but a time in a file, and the day of a payment
+    /// there, need an offset or this flag.
     #[arg(long, value_name = "ZONE", value_parser = billing_explain::typed::time_zone)]
     pub time_zone: Option<TimeZone>,
 }

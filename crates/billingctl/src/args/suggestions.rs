@@ -10,11 +10,32 @@ const AN_ID: &str = "ID";
 
 /// The words that a user may type, the command that serves their purpose, and that purpose. A word
 /// with two meanings has two rows.
-const SUGGESTIONS: [(&[&str], &str, &str); 15] = [
+const SUGGESTIONS: [(&[&str], &str, &str); 20] = [
     (
-        &["status", "info", "health"],
+        &["status", "info", "health", "endpoint"],
         "billingctl cluster status",
         "to see the nodes",
+    ),
+    (&["endpoint"], "billingctl doctor", "to check their health"),
+    (
+        &["member", "members"],
+        "billingctl cluster members",
+        "to see the members",
+    ),
+    (
+        &["snapshot", "backup"],
+        "billingctl cluster backup --out FILE",
+        "to save the ledger in a file",
+    ),
+    (
+        &["lock", "lease grant"],
+        "billingctl lease acquire NAME -- COMMAND",
+        "to run a command on one machine at a time",
+    ),
+    (
+        &["find", "search", "invoice search"],
+        "billingctl invoice find TEXT",
+        "to find an invoice",
     ),
     (&["version"], "billingctl --version", "to see the version"),
     (
@@ -23,7 +44,7 @@ const SUGGESTIONS: [(&[&str], &str, &str); 15] = [
         "to see all commands",
     ),
     (
-        &["list", "ls", "invoices", "invoice ls", "invoice search"],
+        &["list", "ls", "invoices", "invoice ls"],
         "billingctl invoice list",
         "to list invoices",
     ),

@@ -2,7 +2,7 @@
 //! decisions about them. References are checked before they are recorded.
 
 use billing_client::{Failure, PaymentFailure, PaymentNews, Rejection};
-use billing_explain::entry::typed_date;
+use billing_explain::entry::{currency_of, minor_units, typed_date};
 use billing_explain::journal::action_name;
 use billing_explain::slips::{NewMoney, Slip, slips};
 use billing_explain::{audience::Audience, collection::invoice_step};
@@ -12,7 +12,7 @@ use billing_proto::v1::{
     act_request::Action,
     resolve_charge_request::{Charged, NotCharged, Word},
 };
-use billing_types::IdempotencyKey;
+use billing_types::{Currency, IdempotencyKey};
 use futures::{StreamExt, TryStreamExt};
 
 use super::{
@@ -225,11 +225,15 @@ async fn resolve(
         let now = report_seen(context, seen, other_reference).await?;
         return Ok((invoice_id, now));
     }
+    let (amount_minor, currency) = match &amount {
+        Some(text) => typed_money(context.cluster, &invoice_id, text, currency).await?,
+        None => (0, String::new()),
+    };
     if let Some(reference) = &charged {
         let new = NewMoney {
             kind: EntryKind::Payment,
             reference,
-            amount: amount.unwrap_or_default().unsigned_abs(),
+            amount: amount_minor.unsigned_abs(),
             payment: "",
         };
         check_payment(context, &invoice_id, key.as_deref(), new, other_reference).await?;
@@ -245,8 +249,8 @@ async fn resolve(
     let word = match charged {
         Some(reference) => Word::Charged(Charged {
             reference,
-            amount_minor: amount.unwrap_or_default(),
-            currency: currency.unwrap_or_default(),
+            amount_minor,
+            currency,
         }),
         None => Word::NotCharged(NotCharged {}),
     };
@@ -285,6 +289,28 @@ async fn resolve(
         context.say(&format!("note: {note}"));
     }
     Ok((invoice_id, now))
+}
+
+/// Reads `--amount` in the `named` currency, or else in the invoice's. Returns the minor units and
+/// that currency.
+async fn typed_money(
+    cluster: &Cluster,
+    invoice_id: &str,
+    text: &str,
+    named: Option<String>,
+) -> Result<(i64, String), Problem> {
+    let currency = match named {
+        Some(code) => Currency::new(&code)
+            .map_err(|error| Problem::refused(format!("--currency must be {}", error.bound), ""))?
+            .to_string(),
+        None => {
+            let state = cluster.invoice(invoice_id).await?;
+            currency_of(text, state.currency_code()).to_owned()
+        }
+    };
+    let minor = minor_units(text, &currency)
+        .map_err(|mistake| refused(&mistake, &InvoiceFacts::default()))?;
+    Ok((minor, currency))
 }
 
 /// Names the money that `--charged` has just given up or kept, and its undo. The operator may only
@@ -344,7 +370,7 @@ async fn report_seen(
     }
     let is_new = pending_payment(&state, payment).is_none() && state.entry(payment).is_none();
     if is_new && !other_reference {
-        refuse_used_reference(context, invoice_id, payment).await?;
+        refuse_used_reference(context, invoice_id, EntryKind::Payment, payment).await?;
     }
     let running = state.own_charge().and_then(|own| own.pending.first());
     if let Some(running) = running.filter(|_| has_failed && is_new && key.is_none()) {
@@ -423,7 +449,7 @@ async fn check_payment(
     other_reference: bool,
 ) -> Result<(), Problem> {
     if !other_reference {
-        refuse_used_reference(context, invoice_id, new.reference).await?;
+        refuse_used_reference(context, invoice_id, new.kind, new.reference).await?;
     }
     let mut state = match context.cluster.invoice(invoice_id).await {
         Ok(state) => state,

@@ -13,7 +13,7 @@ use super::{
     act::{self, Proposal, say_next},
     cancellation::has_open_payment,
     context::Context,
-    slips::{Overrides, heed},
+    slips::{Overrides, heed, refuse_used_reference},
 };
 use crate::{
     args::{Credit, Entry, Refunded, Returned, Split, Zone},
@@ -142,8 +142,12 @@ pub async fn refunded(mut context: Context<'_, '_>, refunded: Refunded) -> Resul
     let action = parse(&mut context, &state, &typed, &refunded.entry.zone)?;
     let overrides = Overrides {
         outside_stripe: refunded.outside_stripe,
+        other_reference: refunded.other_reference,
         ..Overrides::default()
     };
+    if !overrides.other_reference {
+        refuse_used_reference(&mut context, invoice_id, typed.kind, typed.reference).await?;
+    }
     record(context, &state, action, overrides).await
 }
 
@@ -166,7 +170,14 @@ pub async fn returned(mut context: Context<'_, '_>, returned: Returned) -> Resul
     let payment = payment_of(&state, named)?;
     let typed = typed(EntryKind::Dispute, &returned.entry, payment);
     let action = parse(&mut context, &state, &typed, &returned.entry.zone)?;
-    record(context, &state, action, Overrides::default()).await
+    let overrides = Overrides {
+        other_reference: returned.other_reference,
+        ..Overrides::default()
+    };
+    if !overrides.other_reference {
+        refuse_used_reference(&mut context, invoice_id, typed.kind, typed.reference).await?;
+    }
+    record(context, &state, action, overrides).await
 }
 
 /// Returns the `named` payment, or else the invoice's only one.
@@ -204,6 +215,18 @@ pub fn parse(
     action.map_err(|mistake| refused(&mistake, state))
 }
 
+/// Refuses an entry that does not fit the invoice's balance, or that looks like a slip.
+pub fn check(
+    context: &mut Context<'_, '_>,
+    state: &InvoiceFacts,
+    action: &RecordAction,
+    overrides: Overrides,
+) -> Result<(), Problem> {
+    check_against_balance(state, action).map_err(|mistake| refused(&mistake, state))?;
+    let entry = action.entry.clone().unwrap_or_default();
+    heed(context, &slips(state, (&entry).into()), overrides)
+}
+
 /// Records the entry that the operator typed, and prints the result. `before` is the invoice as it
 /// was just read. If a worker must now cancel an open charge, the outcome is unknown, unless the
 /// entry is a refund or a return.
@@ -214,9 +237,8 @@ pub async fn record(
     overrides: Overrides,
 ) -> Result<Exit, Problem> {
     let invoice_id = before.invoice_id().to_owned();
-    check_against_balance(before, &action).map_err(|mistake| refused(&mistake, before))?;
+    check(&mut context, before, &action, overrides)?;
     let entry = action.entry.clone().unwrap_or_default();
-    heed(&mut context, &slips(before, (&entry).into()), overrides)?;
     let client = context.cluster.client().await?;
     let now = act::send(&client, Action::Record(action)).await;
     let repeat = "repeat the command: the same reference is recorded only once";

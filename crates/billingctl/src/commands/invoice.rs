@@ -9,7 +9,7 @@ use super::{
     bulk::{self, Action},
     cancel,
     context::Context,
-    entry, explain, list, movements, paid, retry, submit, undo,
+    entry, explain, find, list, movements, paid, retry, submit, undo,
 };
 use crate::{
     args::{Generate, Invoice as Verb},
@@ -30,6 +30,7 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
             let card = invoice::invoice(state, now_ms, &context.streams.local_time_zone, format);
             context.print(card)
         }
+        Verb::Find(args) => find::run(context, args).await,
         Verb::List(list) => list::run(context, list).await,
         Verb::Movements(args) => movements::run(context, args).await,
         Verb::Explain { invoice_id, read } => explain::run(context, invoice_id, read.stale).await,

@@ -66,28 +66,11 @@ pub async fn run(mut context: Context<'_, '_>, list: List) -> Result<Exit, Probl
         None => matching(&client, &filter, &now, batch_rows, read.stale)?.left_stream(),
         Some(reason) => needing_person(&client, reason, &filter, &now, read.stale)?.right_stream(),
     };
-    let batches = found
+    let rows = found
         .try_filter(|state| ready(!payment.awaiting || state.awaits_debt()))
         .try_filter(|state| ready(!payment.gaps || state.sums().gap > 0))
-        .map_ok(|state| InvoiceRow::new(state, clock.wall_ms()))
-        .try_ready_chunks(batch_rows as usize)
-        .map_err(|error| error.1);
-    let dated = stream::try_unfold(
-        (Box::pin(batches), dates),
-        |(mut batches, mut dates)| async {
-            let Some(mut rows) = batches.try_next().await? else {
-                return Ok::<_, Problem>(None);
-            };
-            if let Some(dates) = &mut dates {
-                dates.fill(&mut rows).await?;
-            }
-            Ok(Some((
-                stream::iter(rows).map(Ok::<_, Problem>),
-                (batches, dates),
-            )))
-        },
-    );
-    let rows = dated.try_flatten().try_filter(|row| {
+        .map_ok(|state| InvoiceRow::new(state, clock.wall_ms()));
+    let rows = with_payment_dates(rows, batch_rows, dates).try_filter(|row| {
         ready(paid.contains(row.paid_at) && made.contains(payment_time(row, &now)))
     });
     let exit = context
@@ -105,6 +88,33 @@ pub async fn run(mut context: Context<'_, '_>, list: List) -> Result<Exit, Probl
         }
     }
     Ok(exit)
+}
+
+/// Lets `dates` say when the invoices became PAID, for up to `batch_rows` rows at a time.
+pub fn with_payment_dates(
+    rows: impl Stream<Item = Result<InvoiceRow, Problem>>,
+    batch_rows: u32,
+    dates: Option<PaymentDates>,
+) -> impl Stream<Item = Result<InvoiceRow, Problem>> {
+    let batches = rows
+        .try_ready_chunks(batch_rows as usize)
+        .map_err(|error| error.1);
+    let dated = stream::try_unfold(
+        (Box::pin(batches), dates),
+        |(mut batches, mut dates)| async {
+            let Some(mut rows) = batches.try_next().await? else {
+                return Ok::<_, Problem>(None);
+            };
+            if let Some(dates) = &mut dates {
+                dates.fill(&mut rows).await?;
+            }
+            Ok(Some((
+                stream::iter(rows).map(Ok::<_, Problem>),
+                (batches, dates),
+            )))
+        },
+    );
+    dated.try_flatten()
 }
 
 /// Returns the time by which a filter finds the newest payment. A typed day is that day in every

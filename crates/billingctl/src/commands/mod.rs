@@ -23,6 +23,7 @@ mod entry;
 mod events;
 mod explain;
 mod export;
+mod find;
 mod hold;
 mod invoice;
 mod lease;

@@ -1,17 +1,18 @@
 //! Refuses typed money that looks like a slip, or warns of it. Released scripts rely on the exit
 //! codes, so only the slips that have a flag are refused.
 
-use billing_explain::slips::{Slip, pays_other_invoice};
-use futures::TryStreamExt;
+use billing_explain::slips::{Slip, indexed_names, used_by_other_invoice};
+use billing_proto::v1::EntryKind;
 
-use super::context::Context;
-use crate::{cluster::Cluster, failure::Problem, output::invoice::id};
+use super::{context::Context, export::search::invoices_of};
+use crate::{failure::Problem, output::InvoiceFacts, refusal::Message};
 
 /// The flags with which an operator records a slip all the same.
 #[derive(Clone, Copy, Default)]
 pub struct Overrides {
     pub other_reference: bool,
     pub outside_stripe: bool,
+    pub second_transfer: bool,
 }
 
 /// Fails for the first slip that needs a flag and lacks it. Otherwise prints the warnings.
@@ -20,15 +21,23 @@ pub fn heed(
     slips: &[Slip],
     overrides: Overrides,
 ) -> Result<(), Problem> {
-    for slip in slips {
-        if let Reaction::Refuse(next) = reaction(slip, overrides) {
-            return Err(Problem::refused(slip.to_string(), next));
-        }
+    if let Some(message) = refusal(slips, overrides) {
+        return Err(Problem::refused(message.what, message.next));
     }
     for warning in warnings(slips, overrides) {
         context.say(&warning);
     }
     Ok(())
+}
+
+/// Returns the first slip that needs a flag and lacks it, with the operator's next step.
+pub fn refusal(slips: &[Slip], overrides: Overrides) -> Option<Message> {
+    slips
+        .iter()
+        .find_map(|slip| match reaction(slip, overrides) {
+            Reaction::Refuse(next) => Some(Message::new(slip.to_string(), next)),
+            Reaction::Accept | Reaction::Warn(_) => None,
+        })
 }
 
 /// Returns a warning for each slip that needs no flag.
@@ -49,13 +58,34 @@ enum Reaction {
 
 fn reaction(slip: &Slip, overrides: Overrides) -> Reaction {
     match slip {
-        Slip::PaysOtherInvoice { .. } | Slip::OtherObject { .. } if overrides.other_reference => {
+        Slip::PaysOtherInvoice { .. }
+        | Slip::GoneBackOnOtherInvoice { .. }
+        | Slip::OtherLetterCase { .. }
+        | Slip::OtherObject { .. }
+            if overrides.other_reference =>
+        {
             Reaction::Accept
         }
+        Slip::SameTransfer { .. } if overrides.second_transfer => Reaction::Accept,
         Slip::RefundAtStripe { .. } if overrides.outside_stripe => Reaction::Accept,
         Slip::PaysOtherInvoice { .. } => Reaction::Refuse(
             "look for this invoice's own payment; if it pays both, use billingctl invoice split, or \
              add --other-reference if the other invoice has only its own part"
+                .to_owned(),
+        ),
+        Slip::GoneBackOnOtherInvoice { .. } => Reaction::Refuse(
+            "check the id; if each invoice has only its own part of that money, add \
+             --other-reference"
+                .to_owned(),
+        ),
+        Slip::OtherLetterCase { .. } => Reaction::Refuse(
+            "if this is the same money, record nothing; only if it is other money, add \
+             --other-reference"
+                .to_owned(),
+        ),
+        Slip::SameTransfer { .. } => Reaction::Refuse(
+            "if it is, record nothing; if this one came on another day, name that with --date; only \
+             if the money has come twice, add --second-transfer"
                 .to_owned(),
         ),
         Slip::RefundAtStripe { .. } => Reaction::Refuse(
@@ -99,18 +129,29 @@ fn reaction(slip: &Slip, overrides: Overrides) -> Reaction {
     }
 }
 
-/// Refuses a reference that has paid another invoice, unless `invoice_id` has it too.
+/// Refuses a reference under which another invoice has money of this kind, unless `invoice_id` has
+/// it too. An empty `invoice_id` stands for the invoices of a filter.
 pub async fn refuse_used_reference(
     context: &mut Context<'_, '_>,
     invoice_id: &str,
+    kind: EntryKind,
     reference: &str,
 ) -> Result<(), Problem> {
-    let holders = holders(context.cluster, reference).await?;
-    let slip = pays_other_invoice(invoice_id, reference, &holders);
+    let client = context.cluster.client().await?;
+    let names = indexed_names(reference);
+    let names: Vec<_> = names.iter().map(String::as_str).collect();
+    let holders = invoices_of(&client, &names).await?;
+    let mut ids: Vec<_> = holders.iter().map(|(_, id)| id.as_str()).collect();
+    // The node names only some invoices for a common word, such as "cash".
+    if !ids.is_empty() && !invoice_id.is_empty() {
+        ids.push(invoice_id);
+    }
+    let found = client.get_balances(&ids, false).await?;
+    let found: Vec<_> = found
+        .into_iter()
+        .flatten()
+        .map(InvoiceFacts::from)
+        .collect();
+    let slip = used_by_other_invoice(invoice_id, kind, reference, &found);
     heed(context, slip.as_slice(), Overrides::default())
-}
-
-async fn holders(cluster: &Cluster, reference: &str) -> Result<Vec<String>, Problem> {
-    let found = cluster.client().await?.find_invoices(reference, "");
-    Ok(found.map_ok(|state| id(&state)).try_collect().await?)
 }

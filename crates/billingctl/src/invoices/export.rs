@@ -1,7 +1,7 @@
 //! Reads a payment provider's export, in which each line is the status of a payment. Knows no
 //! provider's format: the user names the columns.
 
-use std::{collections::HashSet, io::Read};
+use std::{collections::HashSet, fmt, io::Read};
 
 use billing_explain::typed::{folded, quoted, wrong};
 use billing_sheets::{
@@ -15,8 +15,7 @@ use jiff::{
     tz::TimeZone,
 };
 
-use super::notation::names_utc;
-use super::payment_cells::{AmountCell, AmountColumn, dates, has_currencies};
+use super::payment_cells::{AmountCell, AmountColumn, dates, has_currencies, zone_of_dates};
 use super::payments::PAYMENTS_MAX;
 use crate::args::PaymentSheet;
 
@@ -119,12 +118,21 @@ impl Status {
 #[derive(Clone, Copy, Debug)]
 pub struct Dated {
     pub day: Date,
-    /// Orders the lines of one file, even if their zone is not known. None: the line has no time.
+    /// None: the line has no time.
     pub time: Option<Timestamp>,
-    /// The time itself if its zone is known, or else the start of the day.
+    /// The time itself, or else the start of the day.
     pub earliest: Timestamp,
-    /// The time itself if its zone is known, or else the end of the day.
+    /// The time itself, or else the end of the day.
     pub latest: Timestamp,
+}
+
+impl fmt::Display for Dated {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.time {
+            Some(time) => write!(f, "{time:.0}"),
+            None => write!(f, "{}", self.day),
+        }
+    }
 }
 
 /// A sum that has gone back, in a column of a payment's own line.
@@ -173,8 +181,8 @@ pub struct Export {
     pub notes: Vec<String>,
 }
 
-/// Reads all lines. `zone` is that of times without an offset. Refuses a file with more than
-/// [`PAYMENTS_MAX`] lines.
+/// Reads all lines. `zone` is that of dates without an offset. Refuses a file with more than
+/// [`PAYMENTS_MAX`] lines, and one with a date whose zone is not known.
 pub fn read_export(
     input: impl Read,
     options: &Options,
@@ -221,8 +229,8 @@ pub fn read_export(
         .map_err(Unreadable::Refused)?;
     // The provider's day may be ahead of ours.
     let days = dates(&column(DATE), sheet.dates, today.saturating_add(1.day()));
-    let is_utc = header.heading(DATE).is_some_and(names_utc);
-    let zone = is_utc.then_some(TimeZone::UTC).or(zone.cloned());
+    let zone =
+        zone_of_dates(header.heading(DATE), &column(DATE), zone).map_err(Unreadable::Refused)?;
     for (row, day) in rows.into_iter().zip(days) {
         let line = row.line;
         let payment_id = row.cells[0].clone();
@@ -273,8 +281,10 @@ fn check_currency(header: &Header, rows: &[ExportRow]) -> Result<(), String> {
 
 fn dated(cell: &str, day: Date, zone: Option<&TimeZone>) -> Result<Dated, String> {
     let (local, offset) = split_offset(cell);
-    let known_zone = offset.map(TimeZone::fixed).or(zone.cloned());
-    let zone = known_zone.clone().unwrap_or(TimeZone::UTC);
+    let zone = offset
+        .map(TimeZone::fixed)
+        .or(zone.cloned())
+        .ok_or_else(|| wrong(cell, &"date must have a time zone"))?;
     let at = |time| {
         zone.to_timestamp(day.to_datetime(time))
             .map_err(|_| wrong(cell, &"date must be a day such as 2026-12-01"))
@@ -282,12 +292,11 @@ fn dated(cell: &str, day: Date, zone: Option<&TimeZone>) -> Result<Dated, String
     // Exports add midnight to a date that has no time.
     let time = Some(split_time(local).1).filter(|time| *time != Time::midnight());
     let time = time.map(at).transpose()?;
-    let exact = time.filter(|_| known_zone.is_some());
     Ok(Dated {
         day,
         time,
-        earliest: exact.unwrap_or(at(Time::midnight())?),
-        latest: exact.unwrap_or(at(Time::MAX)?),
+        earliest: time.unwrap_or(at(Time::midnight())?),
+        latest: time.unwrap_or(at(Time::MAX)?),
     })
 }
 

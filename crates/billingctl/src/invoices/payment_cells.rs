@@ -2,14 +2,15 @@
 //! names the flag which decides it.
 
 use billing_explain::typed::{
-    DecimalMark, amount_currencies, currencies, decimal_amount, folded, quoted, thousandths, wrong,
+    DecimalMark, amount_currencies, currencies, decimal_amount, folded, is_digits, quoted,
+    thousandths, wrong,
 };
 use billing_sheets::{DateOrder, date, is_one_of, is_workbook_number, split_offset, split_time};
 use billing_types::{Currency, Money};
-use jiff::civil::Date;
+use jiff::{civil::Date, tz::TimeZone};
 
 use super::headings::{contains_any, currency_in, names_amount, names_currency};
-use super::notation::{names_minor_units, without_point_zero};
+use super::notation::{names_minor_units, names_utc, without_point_zero};
 use crate::args::{Amounts, Dates};
 
 /// How a column writes its amounts.
@@ -146,6 +147,42 @@ pub fn dates(
         }
     };
     cells.iter().map(read).collect()
+}
+
+/// Returns the zone of a column's dates that have no offset: UTC if the heading says so, or else
+/// `flag`. Fails if a date has no zone at all, because its money could count on the wrong day.
+pub fn zone_of_dates(
+    heading: Option<&str>,
+    cells: &[&str],
+    flag: Option<&TimeZone>,
+) -> Result<Option<TimeZone>, String> {
+    if heading.is_some_and(names_utc) {
+        return Ok(Some(TimeZone::UTC));
+    }
+    let lacks_zone = |cell: &&&str| is_date(cell) && split_offset(cell).1.is_none();
+    match (flag, cells.iter().find(lacks_zone)) {
+        (None, Some(cell)) => Err(format!(
+            "the date {} has no time zone: pass the file's zone, such as --time-zone Europe/Berlin or --time-zone UTC",
+            quoted(cell)
+        )),
+        (flag, _) => Ok(flag.cloned()),
+    }
+}
+
+/// Whether the cell is a date in any of its readings.
+fn is_date(cell: &str) -> bool {
+    date(split_time(split_offset(cell).0).0, None).is_some()
+}
+
+/// Whether a column may say when the money came. A plain number such as `20261127` can also be an
+/// id, so it counts only under a heading for dates, as does a date that billingctl cannot read.
+pub fn has_dates(heading: &str, cells: &[&str]) -> bool {
+    const WORDS: &str = "date day time timestamp booked valuta wertstellung buchungstag tag";
+    let mut words = heading.split(|c: char| !c.is_alphabetic());
+    let names_date = words.any(|word| is_one_of(WORDS, word) || folded(word).ends_with("datum"));
+    cells.iter().any(|cell| {
+        (names_date && cell.contains(char::is_numeric)) || (is_date(cell) && !is_digits(cell))
+    })
 }
 
 /// Whether a column may have amounts: one of its numbers has decimal places or a currency. A

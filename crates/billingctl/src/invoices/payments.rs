@@ -6,11 +6,12 @@ use std::{collections::HashMap, io::Read};
 use billing_explain::typed::{quoted, wrong};
 use billing_sheets::{Broken, Column, Entry, Header, INVOICE_ID, Options, Row, Table, Unreadable};
 use billing_types::{InvoiceId, Reference};
-use jiff::civil::Date;
+use jiff::{civil::Date, tz::TimeZone};
 
 use super::columns::STATUS;
 use super::payment_cells::{
-    AmountCell, AmountColumn, dates, has_amounts, has_currencies, has_marks, is_debit,
+    AmountCell, AmountColumn, dates, has_amounts, has_currencies, has_dates, has_marks, is_debit,
+    zone_of_dates,
 };
 use crate::args::PaymentSheet;
 
@@ -57,12 +58,14 @@ pub struct Payments {
     pub notes: Vec<String>,
 }
 
-/// Reads all lines. Refuses a file with more than [`PAYMENTS_MAX`] lines, and one with an unread
-/// column that could change what its lines pay.
+/// Reads all lines. Refuses a file with more than [`PAYMENTS_MAX`] lines, one with an unread
+/// column that could change what or when its lines pay, and one with a date that has neither an
+/// offset nor `zone`.
 pub fn read_payments(
     input: impl Read,
     options: &Options,
     sheet: &PaymentSheet,
+    zone: Option<&TimeZone>,
     today: Date,
 ) -> Result<Payments, Unreadable> {
     let table = Table::open_with_proposal(input, COLUMNS, options)?;
@@ -97,17 +100,8 @@ pub fn read_payments(
         })
         .transpose()
         .map_err(Unreadable::Refused)?;
-    let mut days = dates(&column(DATE), sheet.dates, today);
-    // A file without amounts may be an export of invoices, with the days on which they were issued.
-    let is_date_wanted = amounts.is_some() || options.columns.heading(&COLUMNS[DATE]).is_some();
-    if let Some(heading) = header.heading(DATE).filter(|_| !is_date_wanted) {
-        read.notes.push(format!(
-            "{} is not read; if it says when the money came, pass --columns {}",
-            quoted(heading),
-            header.mapping.clone().with(&COLUMNS[DATE], heading)
-        ));
-        days.fill(Ok(None));
-    }
+    zone_of_dates(header.heading(DATE), &column(DATE), zone).map_err(Unreadable::Refused)?;
+    let days = dates(&column(DATE), sheet.dates, today);
     let marks: Vec<_> = header
         .unused()
         .filter(|(place, _)| amounts.is_some() && has_marks(&values(&rows, *place)))
@@ -143,7 +137,7 @@ fn refuse_statuses(header: &Header) -> Result<(), Unreadable> {
     )))
 }
 
-/// Fails if the amounts, or their currency, may stand in a column that is not read.
+/// Fails if the amounts, their currency or the dates may stand in a column that is not read.
 fn check_unread(header: &Header, rows: &[PaymentRow]) -> Result<(), String> {
     let is_open =
         |nth: usize| header.heading(nth).is_none() && !header.is_declined(COLUMNS[nth].name);
@@ -172,6 +166,19 @@ fn check_unread(header: &Header, rows: &[PaymentRow]) -> Result<(), String> {
             quoted(heading),
             mapped(CURRENCY, heading),
             mapped(CURRENCY, "")
+        ));
+    }
+    let with_dates: Vec<_> = header
+        .unused()
+        .filter(|(place, heading)| is_open(DATE) && has_dates(heading, &values(rows, *place)))
+        .map(|(_, heading)| quoted(heading))
+        .collect();
+    if !with_dates.is_empty() {
+        return Err(format!(
+            "the dates may stand under {}: name the day on which the money came with --columns {}, or pass --columns {} if it all came today",
+            with_dates.join(" or "),
+            mapped(DATE, "HEADING"),
+            mapped(DATE, "")
         ));
     }
     Ok(())
@@ -231,7 +238,7 @@ fn payment(
 struct FirstLines {
     /// For a file without amounts: the line and the reference, by invoice.
     in_full: HashMap<String, (u64, String)>,
-    /// The line, by invoice and reference.
+    /// The line, by invoice and by reference in small letters.
     with_amount: HashMap<(String, String), u64>,
 }
 
@@ -244,7 +251,7 @@ impl FirstLines {
         if payment.amount.is_some() {
             let first = *self
                 .with_amount
-                .entry((id.clone(), reference))
+                .entry((id.clone(), reference.to_lowercase()))
                 .or_insert(payment.line);
             if first != payment.line {
                 return Err(format!(
@@ -278,7 +285,14 @@ mod tests {
             ..Options::default()
         };
         let today = Date::constant(2026, 12, 31);
-        read_payments(file.as_bytes(), &options, &PaymentSheet::default(), today)
+        let sheet = PaymentSheet::default();
+        read_payments(
+            file.as_bytes(),
+            &options,
+            &sheet,
+            Some(&TimeZone::UTC),
+            today,
+        )
     }
 
     /// Describes the first line as a payment for an invoice in euros, or returns why it is none.
@@ -305,10 +319,15 @@ mod tests {
             amount;date       | 30.00;2026-11-27   |                       | 30.00 EUR 2026-11-27
             Haben;Tag         | +1.030,5;01.11.2026 | amount=Haben,date=Tag | 1,030.50 EUR 2026-11-01
             amount_minor      | 3000               | amount=amount_minor   | 30.00 EUR now
-            amount;Valuta     | 30,00 €;27.11.2026 |                       | 30.00 EUR now
-            Note;Tag;Customer | RE 7.1;27.11.26;17 |                       | all now
+            amount;Valuta     | 30,00 €;27.11.2026 |                       | ! dates may stand under \"Valuta\"
+            amount;Valuta     | 30,00 €;27.11.2026 | date=                 | 30.00 EUR now
+            amount;date;Value | 30.00;2026-11-27;2026-11-30 |              | 30.00 EUR 2026-11-27
+            Xyz               | 27.11.26           |                       | ! dates may stand under
+            Booking date      | 20261127           |                       | ! dates may stand under
+            Buchungsdatum     | 27. Nov            |                       | ! dates may stand under
+            Note;Mandate;No   | RE 7.1;20261127;46000 |                    | all now
             date              | 2026-11-27 09:30   | date=date             | all 2026-11-27
-            Date              | 2026-11-27         |                       | all now
+            Date              | 2026-11-27         |                       | all 2026-11-27
             Credit            | 30.00              | amount=               | all now
             amount;status     | 30.00;failed       | amount=,status=       | all now
             amount;S/H        | 30,00;H            |                       | 30.00 EUR now
@@ -337,6 +356,31 @@ mod tests {
                     assert!(refusal.contains(words), "{case}: {refusal}")
                 }
                 (described, _) => assert_eq!(described.as_deref(), Ok(cells[3]), "{case}"),
+            }
+        }
+    }
+
+    #[test]
+    fn a_date_needs_a_zone() {
+        for (heading, cell, is_read) in [
+            ("date", "2026-11-27", false),
+            ("date", "2026-11-27 09:30", false),
+            ("date", "2026-11-27T09:30+01:00", true),
+            ("Date (UTC)", "2026-11-27", true),
+            ("date", "", true),
+        ] {
+            let file = format!("invoice_id,reference,{heading}\na,t1,{cell}");
+            let options = Options {
+                columns: format!("date={heading}").parse().expect("a mapping"),
+                ..Options::default()
+            };
+            let sheet = PaymentSheet::default();
+            match read_payments(file.as_bytes(), &options, &sheet, None, Date::MAX) {
+                Ok(read) => assert!(is_read && read.good.len() == 1, "{file}"),
+                Err(error) => {
+                    assert!(!is_read, "{file}: {error}");
+                    assert!(error.to_string().contains("--time-zone"), "{error}");
+                }
             }
         }
     }

@@ -87,7 +87,7 @@ async fn post(cluster: &Cluster, action: &str, id: &str, fields: &str) -> Result
 /// Gives the invoices that the table of slips names their money.
 async fn add_money(cluster: &Cluster) -> Result<()> {
     let ids = [
-        "part", "fresh", "card", "doubt", "debit", "undone", "holder",
+        "part", "fresh", "card", "doubt", "debit", "undone", "holder", "back",
     ];
     cluster.submit(ids.map(|id| invoice(id, id, 8_000))).await?;
     cluster.submit([invoice("share", "holder", 5_000)]).await?;
@@ -95,6 +95,7 @@ async fn add_money(cluster: &Cluster) -> Result<()> {
         ("part", "bank-4715", EntryKind::Transfer, 1_000),
         ("undone", "t9", EntryKind::Transfer, 1_000),
         ("holder", "t8", EntryKind::Transfer, 13_000),
+        ("back", "t6", EntryKind::Transfer, 8_000),
         ("card", "pi_card", EntryKind::Payment, 8_000),
     ] {
         let mut entry = v1::RecordEntryRequest::new(id, reference, kind);
@@ -105,6 +106,8 @@ async fn add_money(cluster: &Cluster) -> Result<()> {
         .client
         .strike_payment("undone", "t9", "not hers")
         .await?;
+    let refund = "invoice refunded back --reference Re_1 --amount 1.00";
+    billingctl(cluster, refund, 0, &[]).await?;
     let worker = Worker::start(cluster).await?;
     for (id, outcome) in [
         ("doubt", AttemptOutcome::Unknown { detail: None }),
@@ -136,7 +139,7 @@ async fn both_tools_notice_each_slip() -> Result<()> {
             "part",
             "other",
             "10.00",
-            0,
+            1,
             "is recorded already, with 10.00 EUR",
         ),
         (
@@ -154,6 +157,30 @@ async fn both_tools_notice_each_slip() -> Result<()> {
             "10.00",
             1,
             "is the payment of invoice part",
+        ),
+        (
+            "transfer",
+            "fresh",
+            "BANK-4715",
+            "10.00",
+            1,
+            "is the payment of invoice part",
+        ),
+        (
+            "transfer",
+            "part",
+            "Bank-4715",
+            "3.00",
+            1,
+            "differs only in letter case",
+        ),
+        (
+            "refund",
+            "holder",
+            "RE_1",
+            "1.00",
+            1,
+            "is a refund or return of invoice back",
         ),
         ("transfer", "share", "t7", "50.00", 0, "may be a part of"),
         ("transfer", "undone", "t9", "10.00", 1, "or undone"),

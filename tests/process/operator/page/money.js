@@ -130,7 +130,7 @@ test("movements are in order of date across pages, and each page has both subtot
   billingctl("invoice submit march.csv");
   const lines = transfers.map(([day, id]) => `${id},for ${id},1.00,${day}\n`).join("");
   fs.writeFileSync("bank.csv", `invoice_id,reference,amount,date\n${lines}`);
-  billingctl("invoice paid --file bank.csv --yes");
+  billingctl("invoice paid --file bank.csv --time-zone UTC --yes");
 
   const page = await open(t, "/movements?month=all");
   const column = (name) => page.locator(`[data-label="${name}"]`).allTextContents();

@@ -126,17 +126,18 @@ async fn a_clerks_return_counts_once_and_can_be_reversed() -> Result<()> {
     assert_eq!(desk.open("inv-0").await?, (InvoiceStatus::Paid, 0));
 
     // The provider has another id for the return, and perhaps another amount.
-    let words = "It needs a decision: \"typed\" was typed by a person";
     for (nth, reported_minor) in [(1, 3_000), (2, 3_500)] {
         let id = format!("inv-{nth}");
         let payment = format!("pay_{nth}");
-        let fields = format!("payment={payment}&amount=30.00&reference=typed&date=2026-01-15");
+        let fields =
+            format!("payment={payment}&amount=30.00&reference=typed-{nth}&date=2026-01-15");
         let form = desk.fill("return", &id, &fields).await?;
         assert_eq!(desk.submit(&form).await?, 303);
         let webhook = PaymentNews::returned(&id, &payment, "dp_9", reported_minor);
         client.report_payment(webhook).await?;
         let page = desk.page(&id).await?;
-        ensure!(page.contains(words), "no {words}: {page}");
+        let words = format!("It needs a decision: \"typed-{nth}\" was typed by a person");
+        ensure!(page.contains(&words), "no {words}: {page}");
     }
     desk.cluster.stop().await
 }

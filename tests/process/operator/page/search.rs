@@ -1,4 +1,5 @@
-//! The web UI's search finds an invoice by what its provider's dashboard shows. Needs no browser.
+//! The web UI's search and `billingctl invoice find` find an invoice by what its provider's
+//! dashboard shows. Needs no browser.
 
 use std::time::Duration;
 
@@ -6,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use billing_client::{ChargeOutcome, PaymentFailure, PaymentNews};
 use billing_core::IdempotencyKey;
 use billing_testkit::harness::application::{TOTAL, bill};
+use billing_testkit::harness::steps::billingctl;
 use billing_testkit::harness::{Cluster, TIMEOUT, wait_until};
 use billing_testkit::http::Request;
 
@@ -29,6 +31,12 @@ async fn search(cluster: &Cluster, text: &str) -> Result<String> {
     let response = request.send(&cluster.http_address(1)).await?;
     let address = response.header("location").context("no redirect")?;
     Ok(address.to_owned())
+}
+
+/// Returns the ids that `billingctl invoice find` prints.
+async fn find(cluster: &Cluster, text: &str) -> Result<Vec<String>> {
+    let ids = billingctl(cluster, &format!("invoice find {text} -o name"), 0, &[]).await?;
+    Ok(ids.lines().map(str::to_owned).collect())
 }
 
 #[tokio::test]
@@ -71,10 +79,12 @@ async fn the_search_finds_references_and_payments_that_do_not_count() -> Result<
     ] {
         let address = format!("/invoice?id={id}&q={text}");
         assert_eq!(search(cluster, text).await?, address);
+        assert_eq!(find(cluster, text).await?, [id], "{text}");
     }
     for text in ["debit_80", "other.2.running"] {
         let address = format!("/invoices?name={text}");
         assert_eq!(search(cluster, text).await?, address);
+        assert!(find(cluster, text).await?.is_empty(), "{text}");
     }
     // The slower search serves several matches, and a node that indexes its archive.
     for (text, id) in [
@@ -88,6 +98,7 @@ async fn the_search_finds_references_and_payments_that_do_not_count() -> Result<
             list.contains(&format!("/invoice?id={id}")),
             "{text}: {list}"
         );
+        assert_eq!(find(cluster, text).await?, [id], "{text}");
     }
     cluster.stop().await
 }

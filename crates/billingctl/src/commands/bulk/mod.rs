@@ -11,6 +11,7 @@ use billing_client::{Client, Failure};
 use billing_explain::advice_for;
 use billing_proto::v1::{self, EntryKind, InvoiceStatus, act_request};
 use billing_types::{Evidence, Reference};
+use jiff::civil::Date;
 
 use super::{
     act, cancellation,
@@ -48,6 +49,8 @@ pub struct Change {
     is_in_question: bool,
     /// The amount of a transfer that need not pay exactly that.
     transfer_minor: Option<u64>,
+    /// For a dry run: when the transfer counts, in words.
+    transfer_date: Option<String>,
     /// The newest status that billingctl has seen. None: the invoice is unknown.
     status: Option<InvoiceStatus>,
     /// Its application charges it, and no worker does.
@@ -116,10 +119,22 @@ impl Change {
             open_minor: 0,
             is_in_question: false,
             transfer_minor: None,
+            transfer_date: None,
             status: None,
             has_own_charges: false,
             outcome: ChangeOutcome::Refused(reason),
         }
+    }
+
+    /// Lets a dry run show the amount and the day of a planned transfer. None: it has no date.
+    pub fn paid_on(mut self, day: Option<Date>) -> Change {
+        if self.outcome == ChangeOutcome::Planned {
+            self.transfer_date = Some(match day {
+                Some(day) => format!("on {day}"),
+                None => "today, as it has no date".to_owned(),
+            });
+        }
+        self
     }
 
     /// Records the status after the cluster has accepted the action.

@@ -1,9 +1,11 @@
 //! Finds the invoices of a bulk change, and predicts from their state what happens to each. Changes
 //! nothing. The cluster checks each change again when it is made.
 
+use billing_explain::slips::{NewMoney, Slip, same_transfer, slips};
 use billing_proto::v1::{self, InvoiceStatus};
 use billing_types::{ActionKind, AuditEvent, AuditRecord, CHAIN_START};
 use futures::TryStreamExt;
+use jiff::tz::TimeZone;
 
 use super::{Action, Change, ChangeOutcome, INVOICES_MAX, PAYS_A_PART};
 use crate::{
@@ -69,7 +71,7 @@ pub async fn by_filter(
         if filter.status.is_empty() && !is_selected_by_default(action, state.api_status()) {
             skipped += 1;
         } else if changes.len() < INVOICES_MAX {
-            changes.push(change(action, state));
+            changes.push(selected_change(action, state, now.time_zone()));
         } else {
             return Err(Problem::refused(
                 format!("the filter selects more than {INVOICES_MAX} invoices"),
@@ -138,8 +140,37 @@ fn is_selected_by_default(action: Action<'_>, status: InvoiceStatus) -> bool {
     }
 }
 
+/// Refuses a payment that may be recorded already under another reference, because no flag
+/// confirms that for all invoices of a filter.
+fn selected_change(action: Action<'_>, state: InvoiceFacts, zone: &TimeZone) -> Change {
+    let Action::MarkPaid(reference) = action else {
+        return change(action, state);
+    };
+    let rest = NewMoney {
+        kind: v1::EntryKind::Transfer,
+        reference,
+        amount: 0,
+        payment: "",
+    };
+    let slip = same_transfer(&state, rest, None, zone).or_else(|| other_letter_case(&state, rest));
+    match slip {
+        Some(slip) => {
+            let reason =
+                format!("{slip}: if the money has come twice, record it by the invoice's id");
+            with_outcome(ChangeOutcome::Refused(reason), state)
+        }
+        None => change(action, state),
+    }
+}
+
+fn other_letter_case(state: &InvoiceFacts, new: NewMoney<'_>) -> Option<Slip> {
+    slips(state, new)
+        .into_iter()
+        .find(|slip| matches!(slip, Slip::OtherLetterCase { .. }))
+}
+
 /// Unlike a filter, an id lets a payment in full wait for its invoice.
-fn named_change(action: Action<'_>, state: InvoiceFacts) -> Change {
+pub fn named_change(action: Action<'_>, state: InvoiceFacts) -> Change {
     let outcome = match (action, state.awaits_debt()) {
         (Action::MarkPaid(payment), true) if is_early_part(&state, payment) => {
             ChangeOutcome::Refused(PAYS_A_PART.to_owned())
@@ -167,6 +198,7 @@ fn with_outcome(outcome: ChangeOutcome, state: InvoiceFacts) -> Change {
     Change {
         outcome,
         transfer_minor: None,
+        transfer_date: None,
         open_minor: state.uncancelled_minor(),
         is_in_question: state.to_collect().is_none(),
         status: Some(state.api_status()),

@@ -24,13 +24,18 @@ impl Change {
     /// The result as one word for programs, and a note for people.
     fn result(&self) -> (&'static str, String) {
         let (result, note) = self.outcome_in_words();
-        let paid = self
-            .transfer_minor
-            .map(|minor| money(minor.into(), &self.invoice.currency));
-        match paid {
-            None => (result, note.to_owned()),
-            Some(paid) if note.is_empty() => (result, format!("pays {paid}")),
-            Some(paid) => (result, format!("pays {paid}; {note}")),
+        let Some(date) = &self.transfer_date else {
+            return (result, note.to_owned());
+        };
+        let open = self.open_minor.unsigned_abs();
+        let paid = match self.transfer_minor {
+            Some(minor) => money(minor.into(), &self.invoice.currency),
+            None if open == 0 || self.is_in_question => "all that is open".to_owned(),
+            None => money(open.into(), &self.invoice.currency),
+        };
+        match note {
+            "" => (result, format!("pays {paid} {date}")),
+            note => (result, format!("pays {paid} {date}; {note}")),
         }
     }
 

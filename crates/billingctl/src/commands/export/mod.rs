@@ -7,7 +7,7 @@ mod matching;
 mod news;
 mod period;
 mod report;
-mod search;
+pub mod search;
 
 use std::{
     cell::RefCell,
@@ -257,19 +257,25 @@ impl Plan {
     fn of_lines(payments: &[Payment<'_>], now: Timestamp) -> Plan {
         let mut items = Vec::new();
         let mut all_news: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        let item_of = |line: &ExportLine| Item {
+        let no_invoice = InvoiceFacts::default();
+        let item_of = |line: &ExportLine, state: &InvoiceFacts| Item {
             line: Some(line.line),
             invoice_id: line.invoice_id.clone(),
             key: String::new(),
             payment_id: line.payment_id.clone(),
             status: line.status.word(),
+            amount: match lines::money(line, state) {
+                Ok(Some(money)) => money.to_string(),
+                Ok(None) | Err(_) => String::new(),
+            },
+            date: line.date.map(|date| date.to_string()).unwrap_or_default(),
             outcome: Outcome::Other,
             note: String::new(),
         };
         for payment in payments {
             let Owner::Own(target) = &payment.owner else {
                 for line in &payment.lines {
-                    let mut item = item_of(line);
+                    let mut item = item_of(line, &no_invoice);
                     if let Owner::Refused(message) = &payment.owner {
                         item.explain(Outcome::Refused, message.clone());
                     }
@@ -278,7 +284,7 @@ impl Plan {
                 continue;
             };
             for (line, step) in news::steps(&payment.lines, target, now) {
-                let mut item = item_of(line);
+                let mut item = item_of(line, target.state);
                 item.invoice_id = target.state.invoice_id().to_owned();
                 item.key = target.key.clone().unwrap_or_default();
                 let (outcome, message, news) = match step {
@@ -351,6 +357,8 @@ impl Plan {
             key: key.unwrap_or_default(),
             payment_id: String::new(),
             status: "",
+            amount: String::new(),
+            date: String::new(),
             outcome,
             note,
         });

@@ -64,6 +64,10 @@ pub struct Item {
     pub key: String,
     pub payment_id: String,
     pub status: &'static str,
+    /// The line's amount as billingctl has read it, such as `49.00 EUR`. May be empty.
+    pub amount: String,
+    /// The line's day, or its time in UTC. May be empty.
+    pub date: String,
     pub outcome: Outcome,
     pub note: String,
 }
@@ -98,8 +102,9 @@ impl Item {
 }
 
 impl Row for &Item {
-    const HEADERS: &'static [&'static str] =
-        &["LINE", "INVOICE", "PAYMENT", "STATUS", "RESULT", "NOTE"];
+    const HEADERS: &'static [&'static str] = &[
+        "LINE", "INVOICE", "PAYMENT", "STATUS", "AMOUNT", "DATE", "RESULT", "NOTE",
+    ];
     const CSV_HEADERS: &'static [&'static str] = &[
         "line",
         "invoice_id",
@@ -108,6 +113,8 @@ impl Row for &Item {
         "result",
         "note",
         "key",
+        "amount",
+        "date",
     ];
     fn cells(&self) -> Vec<String> {
         vec![
@@ -115,14 +122,24 @@ impl Row for &Item {
             self.invoice_id.clone(),
             self.payment_id.clone(),
             self.status.to_owned(),
+            self.amount.clone(),
+            self.date.clone(),
             self.outcome.word().to_owned(),
             self.note.clone(),
         ]
     }
     fn csv_cells(&self) -> Vec<String> {
-        let mut cells = self.cells();
-        cells.push(self.key.clone());
-        cells
+        vec![
+            self.line.map(|line| line.to_string()).unwrap_or_default(),
+            self.invoice_id.clone(),
+            self.payment_id.clone(),
+            self.status.to_owned(),
+            self.outcome.word().to_owned(),
+            self.note.clone(),
+            self.key.clone(),
+            self.amount.clone(),
+            self.date.clone(),
+        ]
     }
     fn name(&self) -> String {
         self.invoice_id.clone()
@@ -136,6 +153,8 @@ impl Row for &Item {
             result: self.outcome.word(),
             note: self.note.as_str(),
             key: self.key.as_str(),
+            amount: self.amount.as_str(),
+            date: self.date.as_str(),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use billing_client::Rejection;
-use billing_explain::slips::pays_other_invoice;
+use billing_explain::slips::Slip;
 use billing_proto::v1::{InvoiceStatus, act_request};
 use billing_sheets::Totals;
 use futures::StreamExt;
@@ -102,11 +102,12 @@ pub async fn run(
 ) -> Result<Exit, Problem> {
     let now = context.now_in(&selection.zone);
     let Input { name, text, .. } = Input::open(path, context.streams.stdin)?;
-    let read =
-        read_payments(text, &selection.sheet.options(), sheet, now.date()).map_err(|error| {
-            let next = "nothing was recorded; see billingctl invoice paid --help";
-            unreadable(&name, error, next)
-        })?;
+    let options = selection.sheet.options();
+    let zone = selection.zone.time_zone.as_ref();
+    let read = read_payments(text, &options, sheet, zone, now.date()).map_err(|error| {
+        let next = "nothing was recorded; see billingctl invoice paid --help";
+        unreadable(&name, error, next)
+    })?;
     for note in &read.notes {
         context.say(&format!("{name}: {note}"));
     }
@@ -115,7 +116,7 @@ pub async fn run(
     let mut payments = Vec::new();
     let mut refused = Vec::new();
     for line in read.good {
-        match invoices.transfer(line, &in_file, &now) {
+        match invoices.transfer(line, &in_file, &now, other_reference) {
             Ok(payment) => payments.push(payment),
             Err(line) => refused.push(line),
         }
@@ -304,27 +305,31 @@ async fn dry_run(
     payments: &[Transfer],
     report: Report,
 ) -> Result<Exit, Problem> {
-    let mut changes = if payments.iter().any(Transfer::has_amount) {
+    let mut changes: Vec<_> = if payments.iter().any(Transfer::has_amount) {
         let change = |payment: &Transfer| {
             let state = invoices.get(&payment.invoice_id)?.clone();
-            Some(bulk::plan::transfer(
-                state,
-                payment.new_money.map(|(minor, _)| minor),
-            ))
+            let minor = payment.new_money.map(|(minor, _)| minor);
+            Some(bulk::plan::transfer(state, minor).paid_on(payment.day))
         };
         payments.iter().filter_map(change).collect()
     } else {
         let mut seen = BTreeSet::new();
-        let wanted = payments
+        let firsts: Vec<_> = payments
             .iter()
             .filter(|payment| seen.insert(&payment.invoice_id))
-            .map(|payment| {
-                (
-                    payment.invoice_id.clone(),
-                    Action::MarkPaid(&payment.reference),
-                )
-            });
-        bulk::plan::by_id(&mut context, wanted.collect()).await?
+            .collect();
+        let wanted = firsts.iter().map(|payment| {
+            (
+                payment.invoice_id.clone(),
+                Action::MarkPaid(&payment.reference),
+            )
+        });
+        let planned = bulk::plan::by_id(&mut context, wanted.collect()).await?;
+        planned
+            .into_iter()
+            .zip(firsts)
+            .map(|(change, payment)| change.paid_on(payment.day))
+            .collect()
     };
     let refused = report.refused.into_iter();
     changes.extend(refused.map(|line| Change::refused(line.invoice_id, line.reason)));
@@ -334,7 +339,7 @@ async fn dry_run(
 /// What the ledger knows about the references of a file.
 #[derive(Default)]
 struct KnownReferences {
-    /// The invoice that each reference has paid.
+    /// The invoice that each reference, in small letters, has paid.
     paid_by: BTreeMap<String, String>,
     /// Pairs of invoice and reference.
     struck: BTreeSet<(String, String)>,
@@ -342,9 +347,9 @@ struct KnownReferences {
 
 /// Reads all invoices once, however many payments there are.
 async fn known_references(cluster: &Cluster, new: &[Transfer]) -> Result<KnownReferences, Problem> {
-    let wanted: BTreeSet<&str> = new
+    let wanted: BTreeSet<String> = new
         .iter()
-        .map(|payment| payment.reference.as_str())
+        .map(|payment| payment.reference.to_lowercase())
         .collect();
     let mut known = KnownReferences::default();
     if wanted.is_empty() {
@@ -353,13 +358,14 @@ async fn known_references(cluster: &Cluster, new: &[Transfer]) -> Result<KnownRe
     let mut invoices = Box::pin(cluster.client().await?.find_invoices("", ""));
     while let Some(state) = invoices.next().await.transpose()? {
         for reference in &state.struck_references {
-            if wanted.contains(reference.as_str()) {
+            if wanted.contains(&reference.to_lowercase()) {
                 known.struck.insert((id(&state), reference.clone()));
             }
         }
         for reference in &state.charge_references {
-            if wanted.contains(reference.as_str()) {
-                known.paid_by.insert(reference.clone(), id(&state));
+            let reference = reference.to_lowercase();
+            if wanted.contains(&reference) {
+                known.paid_by.insert(reference, id(&state));
             }
         }
     }
@@ -377,20 +383,22 @@ fn refuse_used_references(
     let mut accepted = Vec::new();
     for payment in new {
         let holder = paid_by
-            .entry(payment.reference.clone())
+            .entry(payment.reference.to_lowercase())
             .or_insert_with(|| payment.invoice_id.clone());
-        let holders = std::slice::from_ref(holder);
-        match pays_other_invoice(&payment.invoice_id, &payment.reference, holders) {
-            None => accepted.push(payment),
-            Some(slip) => {
-                let next = if payment.has_amount() {
-                    "if each line has only its invoice's part, add --other-reference"
-                } else {
-                    "--other-reference records it for both"
-                };
-                report.refuse(reporter, payment, Message::new(slip.to_string(), next));
-            }
+        if *holder == payment.invoice_id {
+            accepted.push(payment);
+            continue;
         }
+        let slip = Slip::PaysOtherInvoice {
+            reference: payment.reference.clone(),
+            invoice: holder.clone(),
+        };
+        let next = if payment.has_amount() {
+            "if each line has only its invoice's part, add --other-reference"
+        } else {
+            "--other-reference records it for both"
+        };
+        report.refuse(reporter, payment, Message::new(slip.to_string(), next));
     }
     accepted
 }

@@ -6,19 +6,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use billing_explain::balance::entry_amount;
 use billing_explain::entry::{TypedEntry, check_against_balance, typed_date};
 use billing_explain::facts::EntryFacts;
-use billing_explain::slips::slips;
+use billing_explain::slips::{NewMoney, same_money, slips};
 use billing_explain::typed::TimeArg;
 use billing_proto::v1::{EntryKind, RecordAction, RecordEntryRequest};
 use billing_sheets::Totals;
-use billing_types::{Currency, Money};
-use jiff::{Timestamp, ZonedDateTime, civil::Date};
+use billing_types::Currency;
+use jiff::{ZonedDateTime, civil::Date};
 
 use crate::{
     cluster::Cluster,
     commands::{
         entry,
         lines::RefusedLine,
-        slips::{Overrides, warnings},
+        slips::{Overrides, refusal, warnings},
     },
     failure::Problem,
     invoices::Payment,
@@ -32,6 +32,8 @@ pub struct Transfer {
     pub line: u64,
     pub invoice_id: String,
     pub reference: String,
+    /// None: the line has no date.
+    pub day: Option<Date>,
     pub action: RecordAction,
     /// What it adds to its invoice, in minor units. None: its amount is recorded already, or it has
     /// no amount and its invoice is unknown.
@@ -122,23 +124,36 @@ impl Invoices {
         line: Payment,
         in_file: &References,
         now: &ZonedDateTime,
+        other_reference: bool,
     ) -> Result<Transfer, RefusedLine> {
         let state = self.get(&line.invoice_id);
-        let action = action(&line, state, in_file, now).map_err(|message| RefusedLine {
+        let refused = |message: Message| RefusedLine {
             line: line.line,
             invoice_id: line.invoice_id.clone(),
             reason: message.what,
             next: message.next,
-        })?;
+        };
+        let action = action(&line, state, now).map_err(refused)?;
         let entry = action.entry.clone().unwrap_or_default();
+        if let Some(state) = state {
+            check_not_recorded(&line, (&entry).into(), state, in_file, now).map_err(refused)?;
+        }
         let slips = state.map_or_else(Vec::new, |state| slips(state, (&entry).into()));
+        let overrides = Overrides {
+            other_reference,
+            ..Overrides::default()
+        };
+        if let Some(message) = refusal(&slips, overrides) {
+            return Err(refused(message));
+        }
         Ok(Transfer {
             line: line.line,
             invoice_id: line.invoice_id,
             reference: line.reference,
+            day: line.date,
             action,
             new_money: state.and_then(|state| new_money(state, &entry)),
-            warnings: warnings(&slips, Overrides::default()),
+            warnings: warnings(&slips, overrides),
         })
     }
 }
@@ -154,7 +169,6 @@ fn new_money(state: &InvoiceFacts, entry: &RecordEntryRequest) -> Option<(u64, C
 fn action(
     line: &Payment,
     state: Option<&InvoiceFacts>,
-    in_file: &References,
     now: &ZonedDateTime,
 ) -> Result<RecordAction, Message> {
     let date = line
@@ -200,9 +214,6 @@ fn action(
             "a further transfer needs a reference of its own",
         ));
     }
-    if state.entry(&line.reference).is_none() {
-        check_not_recorded(line, money, state, in_file, now)?;
-    }
     Ok(action)
 }
 
@@ -213,18 +224,13 @@ fn action(
 /// file with two transfers of 40 on one day can be run again after an interruption.
 fn check_not_recorded(
     line: &Payment,
-    money: Money,
+    new: NewMoney<'_>,
     state: &InvoiceFacts,
     in_file: &References,
     now: &ZonedDateTime,
 ) -> Result<(), Message> {
-    let Some(known) = state.receipts().find(|entry| {
-        u128::from(entry.amount) == money.minor
-            && line
-                .date
-                .is_none_or(|day| may_have_come_on(entry, day, now))
-            && !in_file.has(&line.invoice_id, entry)
-    }) else {
+    let mut same = same_money(state, new, line.date, now.time_zone());
+    let Some(known) = same.find(|entry| !in_file.has(&line.invoice_id, entry)) else {
         return Ok(());
     };
     let what = format!(
@@ -235,27 +241,13 @@ fn check_not_recorded(
     let date = line.date.map(|day| format!(" --date {day}"));
     let next = format!(
         "if it is, delete this line; only if the money has come twice: billingctl invoice paid {} \
-         --reference {} --amount {}{}",
+         --reference {} --amount {}{} --second-transfer",
         quoted(&line.invoice_id),
         quoted(&line.reference),
-        quoted(&money.to_string()),
+        quoted(&entry_amount(known)),
         date.unwrap_or_default()
     );
     Err(Message::new(what, next))
-}
-
-/// An entry that a person has typed without a day may have come on any day until it was typed.
-fn may_have_come_on(entry: &EntryFacts, day: Date, now: &ZonedDateTime) -> bool {
-    if let Some(typed) = entry.day {
-        return typed.to_string() == day.to_string();
-    }
-    let at = entry
-        .at
-        .and_then(|at| Timestamp::from_millisecond(at.0.cast_signed()).ok());
-    let Some(recorded) = at.map(|at| now.time_zone().to_datetime(at).date()) else {
-        return true;
-    };
-    day == recorded || (entry.kind == EntryKind::Transfer && day < recorded)
 }
 
 /// An entry without a typed day has the time of its recording, which is after its money came.

@@ -181,7 +181,13 @@ fn a_hidden_transfer_is_not_recorded() {
     let rows = row("", "invoice_id reference") + &row("hidden='1'", "a t1") + &row("", "b t2");
     let file = workbook(&[&rows], "");
     let today = jiff::civil::date(2026, 12, 31);
-    let read = read_payments(&file[..], &Default::default(), &Default::default(), today);
+    let read = read_payments(
+        &file[..],
+        &Default::default(),
+        &Default::default(),
+        None,
+        today,
+    );
     let read = read.expect("a header");
     assert_eq!(read.good.len(), 1);
     assert_eq!(read.good[0].invoice_id, "b");
