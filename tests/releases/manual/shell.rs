@@ -164,7 +164,8 @@ async fn exports(shop: &mut Shop) -> Result<()> {
         (SHELL, "--complete-since"),
     ] {
         let block = shop.manual.take(page, words)?.replace("desk$ ", "");
-        let script = format!("{} --time-zone UTC --yes", block.trim_end());
+        let block = block.replace("export.csv", "export.csv --time-zone UTC");
+        let script = format!("{} --yes", block.trim_end());
         shop.run(&script, &["pay_71", "kept"]).await?;
     }
     let charge = format!("billingctl charge run inv-7 {DEBT} -- false");
