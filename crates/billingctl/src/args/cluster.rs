@@ -171,9 +171,9 @@ pub enum Cluster {
     ///
     /// If applications charge by themselves, stop them, and wait for their time in flight. Let one
     /// instance state each invoice since the backup, with its cancellation, transfers and credit
-    /// notes. Load the provider's export from an hour before the backup, with all running debits:
-    /// `charge resolve --file export.csv`. Then check `invoice list --unpaid` against your books,
-    /// because each of those invoices without a running debit will be charged.
+    /// notes. Load the provider's export from 30 days before the backup, with all running debits:
+    /// `charge resolve --file export.csv --time-zone UTC`. Then check `invoice list` against your
+    /// books, because each unpaid invoice without a running debit will be charged.
     AllowCharges {
         /// What you have compared.
         #[arg(long, value_name = "TEXT")]
