@@ -350,7 +350,7 @@ export interface Returned {
   readonly amountMinor: Amount;
 }
 
-/** You have given money back. It first returns an overpayment, and the rest is goodwill. */
+/** You have given money back. It returns an overpayment, is goodwill, or needs a person. */
 export function Refunded(paymentId: Id, back: Pick<Refunded, "refundId" | "amountMinor">): Refunded;
 export interface Refunded {
   readonly kind: "refunded";

@@ -160,7 +160,14 @@ impl Account {
                     | Question::MoneyBack
             )
         };
-        if questions.iter().any(is_debt_unsure) || !reading.book.open_disputes.is_empty() {
+        let is_goodwill_unsure = |(id, question): &(Reference, Question)| {
+            let is_plain = |line: &Line| reading.book.is_plain(line.position);
+            *question == Question::RefundPurpose && reading.book.line(id).is_some_and(is_plain)
+        };
+        if questions.iter().any(is_debt_unsure)
+            || questions.iter().any(is_goodwill_unsure)
+            || !reading.book.open_disputes.is_empty()
+        {
             balance.to_refund = 0;
         }
         let rule_change = rule_change(journal, &balance);

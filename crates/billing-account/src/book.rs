@@ -63,6 +63,8 @@ pub struct Line {
     pub(crate) is_kept: bool,
     /// For a refund: the part that has returned an overpayment, by an operator's word.
     pub explained: Option<u64>,
+    /// The position of that word.
+    pub(crate) explained_at: usize,
     /// For a refund: the least that was a gift, by an operator's word.
     pub(crate) sure_gift: u64,
     /// For a refund: see [`FactKind::RefundAssumed`].
@@ -109,6 +111,10 @@ impl Line {
 
     pub fn is_refund(&self) -> bool {
         matches!(self.kind(), EntryKind::Refund { .. })
+    }
+
+    pub(crate) fn is_credit_note(&self) -> bool {
+        *self.kind() == EntryKind::CreditNote
     }
 
     pub fn is_dispute(&self) -> bool {
@@ -239,6 +245,8 @@ pub struct Book {
     pub total: Option<TotalLine>,
     /// `own_sum.rs` has the invoice's sums, and no cancellation or accepted sum overrides them.
     pub has_one_sum: bool,
+    /// The position of [`FactKind::PlainSum`].
+    plain_from: Option<usize>,
     /// The oldest first.
     pub(crate) waivers: Vec<WaiverLine>,
     /// The positions at which a person has made a paid or cancelled invoice due again.
@@ -276,6 +284,10 @@ impl Book {
                 is_version: fact.origin == Origin::Ledger,
             }),
             FactKind::OneSum => self.has_one_sum = true,
+            FactKind::PlainSum => {
+                self.has_one_sum = true;
+                self.plain_from = Some(position);
+            }
             FactKind::Entry(posting) => self.add_line(position, fact.origin, posting),
             FactKind::Corrected {
                 entry,
@@ -303,7 +315,10 @@ impl Book {
                 self.change(entry, |line| line.posting.date = Some(*date));
             }
             FactKind::RefundExplained { refund, returned } => {
-                self.change(refund, |line| line.explained = Some(*returned));
+                self.change(refund, |line| {
+                    line.explained = Some(*returned);
+                    line.explained_at = position;
+                });
             }
             FactKind::GiftConfirmed { refund, gift } => {
                 self.change(refund, |line| line.sure_gift = *gift);
@@ -443,6 +458,7 @@ impl Book {
             is_verified: origin == Origin::Program && posting.kind != EntryKind::Transfer,
             is_kept: false,
             explained: None,
+            explained_at: 0,
             sure_gift: 0,
             assumed: None,
             refunded: 0,
@@ -637,6 +653,11 @@ impl Book {
         }
     }
 
+    /// Whether the fact at this position follows the rules of [`FactKind::PlainSum`].
+    pub fn is_plain(&self, position: usize) -> bool {
+        self.plain_from.is_some_and(|from| from < position)
+    }
+
     pub fn standing_waivers(&self) -> impl Iterator<Item = &WaiverLine> + Clone {
         self.waivers.iter().filter(|line| line.ended_at.is_none())
     }
@@ -815,8 +836,7 @@ impl Book {
     }
 
     pub(crate) fn credit_notes(&self) -> impl Iterator<Item = &Line> {
-        self.counted()
-            .filter(|line| *line.kind() == EntryKind::CreditNote)
+        self.counted().filter(|line| line.is_credit_note())
     }
 
     pub fn refunds(&self) -> impl Iterator<Item = &Line> {

@@ -10,6 +10,7 @@ mod debt_without_total;
 mod gap;
 mod goodwill;
 mod movements;
+mod older_goodwill;
 mod own_sum;
 mod purposes;
 mod refunds;

@@ -26,7 +26,7 @@ const NOW: usize = usize::MAX;
 pub(crate) fn sums(book: &Book, returned: &Returned) -> Sums {
     let whole = whole_at(book, NOW);
     let covered = covered_at(book, returned, NOW);
-    let owed = owed_with(book, NOW, covered);
+    let owed = owed_with(book, returned, NOW, covered);
     let open = owed - covered;
     let shortfall = shortfall(book, returned, at_least_zero(owed));
     let gap = at_least_zero(open).min(shortfall);
@@ -53,7 +53,9 @@ pub(crate) fn sums(book: &Book, returned: &Returned) -> Sums {
     own.given_up = whole - owed - not_held.saturating_sub(own.goodwill).cast_signed();
     own.goodwill = own.goodwill.saturating_sub(not_held);
     own.uncollected = unpaid - balance.due;
-    let has_money = covered > 0 || book.lines.iter().any(|line| is_foreign_money(book, line));
+    let has_money = covered > 0
+        || book.lines.iter().any(|line| is_foreign_money(book, line))
+        || (open > 0 && book.refunds().any(|line| book.is_plain(line.position)));
     Sums {
         balance,
         whole: at_least_zero(whole),
@@ -115,7 +117,7 @@ enum Change {
 }
 
 /// Returns what the customer owes after the fact at `position`, without goodwill.
-pub(crate) fn owed_at(book: &Book, position: usize) -> i64 {
+pub(crate) fn owed_at(book: &Book, returned: &Returned, position: usize) -> i64 {
     let waivers = book.waivers.iter().filter(|line| {
         line.position <= position && line.ended_at.is_none_or(|ended_at| ended_at > position)
     });
@@ -137,7 +139,7 @@ pub(crate) fn owed_at(book: &Book, position: usize) -> i64 {
     let mut credited = 0;
     let mut whole = total.cast_signed();
     let mut given_up = 0;
-    for (_, change) in changes {
+    for (at, change) in changes {
         match change {
             Change::Total(amount) => total = amount,
             Change::CreditNote(amount) => credited += amount,
@@ -145,7 +147,13 @@ pub(crate) fn owed_at(book: &Book, position: usize) -> i64 {
         }
         let whole_before = whole;
         whole = total.saturating_sub(credited).cast_signed();
-        given_up = after_change(given_up, whole - whole_before);
+        let mut change = whole - whole_before;
+        if change < 0 && given_up > 0 && book.is_plain(at) {
+            // A fall first lowers what is due.
+            let due = whole_before - given_up - covered_as_shown(book, returned, at);
+            change = (change + due.max(0)).min(0);
+        }
+        given_up = after_change(given_up, change);
     }
     // The merchant keeps an excess only while it has that payment.
     let kept: u64 = waivers
@@ -156,8 +164,8 @@ pub(crate) fn owed_at(book: &Book, position: usize) -> i64 {
 }
 
 /// As [`owed_at`], while this much is `covered`. A kept excess makes nothing due.
-fn owed_with(book: &Book, position: usize, covered: i64) -> i64 {
-    owed_at(book, position).min(whole_at(book, position).max(covered))
+fn owed_with(book: &Book, returned: &Returned, position: usize, covered: i64) -> i64 {
+    owed_at(book, returned, position).min(whole_at(book, position).max(covered))
 }
 
 /// Returns what the merchant still gives up after a total or a credit note has changed the debt by
@@ -189,6 +197,29 @@ fn covered_at(book: &Book, returned: &Returned, position: usize) -> i64 {
         .filter(|line| line.position <= position)
         .map(effect)
         .sum()
+}
+
+/// As [`covered_at`], without the money of a return that was reversed only later.
+fn covered_as_shown(book: &Book, returned: &Returned, position: usize) -> i64 {
+    let was_missing = |line: &&Line| {
+        let reversal = line.void.filter(|void| void.reason == VoidReason::Reversed);
+        line.is_dispute()
+            && line.position <= position
+            && reversal.is_some_and(|void| void.position > position)
+    };
+    let missing: u64 = book
+        .lines
+        .iter()
+        .filter(was_missing)
+        .map(|line| line.amount)
+        .sum();
+    covered_at(book, returned, position) - missing.cast_signed()
+}
+
+/// Returns the money above what is owed, after the fact at `position`.
+pub(crate) fn excess_at(book: &Book, returned: &Returned, position: usize) -> u64 {
+    let covered = covered_at(book, returned, position);
+    at_least_zero(covered - owed_with(book, returned, position, covered))
 }
 
 /// Returns how much this return takes from the invoice: no more than the earlier returns and the
@@ -235,14 +266,22 @@ fn paid_in(book: &Book, returned: &Returned, gap: i64) -> Option<Paid> {
     for position in changes(book) {
         let position = position.max(stated_at);
         let covered = covered_at(book, returned, position) + gap;
-        let owed = owed_with(book, position, covered);
+        let owed = owed_with(book, returned, position, covered);
         if book.reopened_at.contains(&position) {
             paid = None;
             owed_when_begun = None;
         }
+        // Only a person makes a refund due again.
+        let is_refund = book.refunds().any(|line| line.position == position);
+        if let Some(paid) = paid
+            .as_mut()
+            .filter(|_| is_refund && book.is_plain(position))
+        {
+            paid.amount = paid.amount.min(covered);
+        }
         paid.take_if(|paid| covered < paid.amount.min(owed));
         if position > stated_at && is_stated_under_payment(book, position) {
-            let before = owed_at(book, position - 1);
+            let before = owed_at(book, returned, position - 1);
             owed_when_begun = Some(owed_when_begun.map_or(before, |owed| owed.min(before)));
         }
         let pays_as_begun = |line: &Line| {
@@ -328,9 +367,7 @@ pub(crate) fn was_given_up_in_vain(book: &Book, payment: &Line) -> bool {
     payment.left() > 0 && (follows_repeat || given_up.any(has_missed))
 }
 
-impl Book {
-    /// Returns what the waivers give up. The sum's line is lower if that much cannot be refunded.
-    pub fn waived(&self) -> i64 {
-        whole_at(self, NOW) - owed_at(self, NOW)
-    }
+/// Returns what the waivers give up.
+pub(crate) fn waived(book: &Book, returned: &Returned) -> i64 {
+    whole_at(book, NOW) - owed_at(book, returned, NOW)
 }

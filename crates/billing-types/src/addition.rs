@@ -2,7 +2,7 @@
 
 use crate::release::{
     BALANCES, DEBTS, EVENTS, FAILED_IDS, JOURNAL, LATER_NEWS, NEXT_CALLS, ONE_SUM, OUTAGES,
-    OWN_PAYMENTS, TOTALS, UNNAMED_PAYMENTS,
+    OWN_PAYMENTS, PLAIN_SUM, TOTALS, UNNAMED_PAYMENTS,
 };
 
 /// A step that a later release has added to a rule. The ledger skips it while it replays the log of an
@@ -19,6 +19,8 @@ pub enum Addition {
     ChangedDebtsWait,
     /// Workers cancel the provider objects that an invoice no longer needs.
     ClosingObjects,
+    /// An operator's "charged" gives up no sum, and asks before it keeps an excess.
+    ChargedOnlyRecords,
     /// The ledger says how each invoice gets paid, and announces that one needs a person.
     Collection,
     /// A gate cannot open an attempt with the terms of a customer attempt.
@@ -27,6 +29,8 @@ pub enum Addition {
     DeclineWindows,
     /// A deferred invoice stays listed while it is held, or asks for its total.
     DeferredQuestions,
+    /// Early news forgets its oldest failure before it refuses anything.
+    EarlyFailuresYield,
     /// The end of a need has an audit record, and so has every change of an own invoice.
     Events,
     /// The alarms about money in excess have a count of their own.
@@ -56,17 +60,23 @@ pub enum Addition {
     NextCalls,
     /// An own invoice has one sum, and a version's total counts at once.
     OneSum,
+    /// A caller with another customer or currency than the payer's never hears "paid".
+    OtherPayersRefused,
     /// An operator can keep each late payment of a cancelled invoice, up to its total.
     OwedAfterCancellation,
     /// An own attempt follows its holders and keeps its key after "not sent", a refused Begin uses
     /// up its request id, and no report that contradicts a payment is dropped.
     OwnPayments,
+    /// A refund never changes what an own invoice is owed, and a lower total first lowers what is due.
+    PlainSum,
     /// A refused Begin counts as a call, and an invoice whose calls stay refused needs a person.
     RefusedBegins,
     /// The quick correction of a slip counts on the slip's date.
     SlipDates,
     /// Recording a payment also stores the owner of an invoice that an earlier release has created.
     StoredOwners,
+    /// A return that a person types waits for a retry, as one from the provider does.
+    TypedReturnsWait,
     /// The ledger asks whether a payment without an id is one that it knows by its id, and an
     /// attempt can claim the payment that a look-up has given to an earlier one.
     UnnamedPayments,
@@ -93,6 +103,8 @@ impl Addition {
             Self::LaterNews => LATER_NEWS,
             Self::NextCalls => NEXT_CALLS,
             Self::OneSum => ONE_SUM,
+            Self::ChargedOnlyRecords | Self::EarlyFailuresYield => PLAIN_SUM,
+            Self::OtherPayersRefused | Self::PlainSum | Self::TypedReturnsWait => PLAIN_SUM,
             Self::RefusedBegins => OUTAGES,
             Self::GuessedAmounts | Self::UnnamedPayments => UNNAMED_PAYMENTS,
         }

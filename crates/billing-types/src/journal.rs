@@ -173,6 +173,9 @@ pub enum FactKind {
     OneSum,
     /// The merchant gives an amount up, or keeps an excess.
     Waived(Box<Waiver>),
+    /// As [`FactKind::OneSum`]. A later refund is goodwill only by a [`FactKind::RefundExplained`], and
+    /// a later total or credit note first lowers what is due.
+    PlainSum,
 }
 
 /// An amount by which the merchant lowers what an own invoice is owed.

@@ -107,6 +107,9 @@ pub const LATER_NEWS: u32 = 8;
 /// The first release in which one sum says what an own invoice is owed.
 pub const ONE_SUM: u32 = 8;
 
+/// The first release in which a refund never changes what an own invoice is owed.
+pub const PLAIN_SUM: u32 = 9;
+
 /// The first release in which a Begin names its provider, and a refused one counts as a call.
 pub const OUTAGES: u32 = 8;
 

@@ -42,7 +42,7 @@ class Returned:
 
 @dataclass(frozen=True)
 class Refunded:
-    """You have given money back. It first returns an overpayment, and the rest is goodwill."""
+    """You have given money back. It returns an overpayment, is goodwill, or needs a person."""
 
     payment_id: str
     _: KW_ONLY

@@ -253,19 +253,15 @@ async fn a_fee_on_a_paid_invoice_is_given_up_or_made_due_by_its_amount() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_operator_who_reports_a_debit_after_its_webhook_learns_what_that_gives_up() -> Result<()>
-{
+async fn an_operator_who_reports_a_debit_after_its_webhook_gives_no_fee_up() -> Result<()> {
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     begin_debit(&cluster).await?;
     let raised = charge_card(&cluster, &version(2, 5_400)).await?;
     assert_eq!(raised, Err(ChargeReason::Pending));
     tell(&cluster, 0, succeeded()).await?;
     let report = "billingctl charge resolve inv --charged pay_1 --evidence dashboard 2>&1";
-    let note = [
-        "the decision to give up 5.00 EUR",
-        "invoice undo inv --action",
-    ];
-    shell(&cluster, report)?.expect(0, &note)?;
+    shell(&cluster, report)?.expect(0, &["PAID"])?;
+    expect_sum(&cluster, &["total 54.00", "payments -49.00", "open 5.00"])?;
     cluster.stop().await
 }
 

@@ -96,7 +96,7 @@ impl PaymentNews {
         Self::new(invoice_id, payment_id, Status::Returned(back))
     }
 
-    /// You have given money back. It first returns an overpayment, and the rest is goodwill.
+    /// You have given money back. It returns an overpayment, is goodwill, or needs a person.
     pub fn refunded(
         invoice_id: &str,
         payment_id: &str,

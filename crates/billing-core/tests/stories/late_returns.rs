@@ -4,8 +4,12 @@ use crate::check::check;
 
 /// Plays a story after an application has cancelled an invoice of 49, of which it keeps 30.
 fn check_cancelled(story: &str) {
+    check_cancelled_in("from release 7", story);
+}
+
+fn check_cancelled_in(releases: &str, story: &str) {
     check(&format!(
-        "from release 7
+        "{releases}
          0s  ana asks inv of 49                       => L.1.inv of 49 within 60000 ms, token 1
          0s  ana finishes inv/1 charged id P1 token 1 => paid by P1
          1d  web tells inv P1 returned R1 of 19       => needs a person: FAILED
@@ -48,13 +52,19 @@ fn a_requeue_ends_the_need_and_a_new_cancellation_does_not_bring_it_back() {
 }
 
 #[test]
-fn a_refund_after_a_cancellation_needs_no_person() {
-    check_cancelled(
-        "
-         2d  web tells inv P1 refunded F1 of 30 => cancelled
-         2d  case of inv                        => finished
-    ",
-    );
+fn a_refund_after_a_cancellation_needs_a_person_from_release_9() {
+    for (releases, case) in [
+        ("from release 7 until 8", "finished"),
+        ("from release 9", "late_return"),
+    ] {
+        check_cancelled_in(
+            releases,
+            &format!(
+                "2d  web tells inv P1 refunded F1 of 30 => cancelled
+             2d  case of inv                        => {case}"
+            ),
+        );
+    }
 }
 
 #[test]

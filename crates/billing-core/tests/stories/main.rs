@@ -43,6 +43,7 @@ mod own_permissions;
 mod own_sum;
 mod own_sum_found;
 mod own_sum_upgrade;
+mod plain_sum;
 mod random_own;
 mod refused_begins;
 mod restore;

@@ -4,8 +4,13 @@ use crate::check::check;
 
 /// Plays a story after Ana has got a permission for version 1, which is 49.
 pub fn check_permitted(story: &str) {
+    // A story for only some of the releases begins with its own range.
+    let (releases, story) = match story.trim_start().split_once('\n') {
+        Some((first, rest)) if first.starts_with("from release") => (first, rest),
+        _ => ("from release 8", story),
+    };
     check(&format!(
-        "from release 8
+        "{releases}
          0s  ana asks inv of 49 version 1 => L.1.inv of 49 within 60000 ms, token 1
          {story}"
     ));
@@ -15,6 +20,15 @@ pub fn check_permitted(story: &str) {
 pub fn check_paid(story: &str) {
     check_permitted(&format!(
         "0s  ana finishes inv/1 charged id P1 token 1 => paid by P1; total 49
+         {story}"
+    ));
+}
+
+/// As [`check_paid`], in the only release that infers what a refund was for.
+pub fn check_paid_in_release_8(story: &str) {
+    check_permitted(&format!(
+        "from release 8 until 8
+         0s  ana finishes inv/1 charged id P1 token 1 => paid by P1; total 49
          {story}"
     ));
 }
@@ -74,12 +88,13 @@ fn the_listing_of_an_open_sum_ends_with_whatever_brings_it_to_zero() {
 
 #[test]
 fn each_word_that_gives_up_the_open_sum_is_an_entry_with_an_undo() {
-    for word in [
-        "op accepts loss of 5 on inv",
-        "op accepts return on inv",
-        "op resolves inv/1 charged P1",
+    let in_each_release: fn(&str) = check_paid;
+    for (word, check) in [
+        ("op accepts loss of 5 on inv", in_each_release),
+        ("op accepts return on inv", in_each_release),
+        ("op resolves inv/1 charged P1", check_paid_in_release_8),
     ] {
-        check_paid(&format!(
+        check(&format!(
             "1d  ben asks inv of 54 version 2 => paid by P1; total 54
              1d  {word}                       => PAID
              1d  {word}                       => PAID
@@ -264,7 +279,7 @@ fn a_reversed_return_that_was_given_up_asks_whether_to_keep_it() {
              alarm: inv P1: charged although cancelled
          3d  step of inv                           => KeepOrRefund 49, P1
          3d  sum of inv                            => question, open -49, given up 49
-         4d  op resolves inv/1 charged P1          => PAID
+         4d  clerk resolves inv/1 charged P1 confirmed => PAID
          4d  sum of inv                            => finished, open 0
     ",
     );
@@ -272,7 +287,7 @@ fn a_reversed_return_that_was_given_up_asks_whether_to_keep_it() {
 
 #[test]
 fn goodwill_needs_no_person_and_hides_no_later_overpayment() {
-    check_paid(
+    check_paid_in_release_8(
         "
          1d  web tells inv P1 refunded F1 of 20 dated 23h => paid by P1; total 49
          1d  sum of inv                        => finished, open 0, goodwill 20
@@ -302,7 +317,7 @@ fn a_later_fall_of_the_same_amount_explains_a_refund() {
         "ben asks inv of 40 version 2   => paid by P1; total 40",
         "ben changes inv credit C1 of 9 => paid by P1; 0 due",
     ] {
-        check_paid(&format!(
+        check_paid_in_release_8(&format!(
             "1d  web tells inv P1 refunded F1 of 9 dated 1d => paid by P1; total 49
              2d  {fall}
              2d  sum of inv => finished, open 0"
@@ -328,7 +343,7 @@ fn any_other_later_fall_asks_what_the_refund_was_for() {
 
 #[test]
 fn a_refund_may_be_reported_before_the_second_payment_that_it_returns() {
-    check_paid(
+    check_paid_in_release_8(
         "
          3d  web tells inv P1 refunded F1 of 30 dated 2d => paid by P1; total 49
          4d  op records transfer T1 of 30 on inv dated 1d => PAID
@@ -351,7 +366,7 @@ fn a_refund_without_a_date_asks_before_it_is_set_against_other_money() {
 
 #[test]
 fn a_refund_without_a_date_asks_even_if_it_has_the_amount_of_the_excess() {
-    check_paid(
+    check_paid_in_release_8(
         "
          3d  op records transfer T1 of 30 on inv dated 2d => REVIEW
              alarm: inv T1: charged a second time
@@ -437,7 +452,7 @@ fn a_payment_after_a_cancellation_that_may_be_a_repeat_asks_whether_to_keep_it()
              alarm: inv P2: charged although cancelled
          5d  step of inv                              => KeepOrRefund 19, P2
          5d  sum of inv                               => question, open -19, given up 19
-         6d  op resolves inv/3 charged P2             => PAID
+         6d  clerk resolves inv/3 charged P2 confirmed => PAID
          6d  sum of inv                               => finished, open 0
     ",
     );
@@ -504,7 +519,7 @@ fn a_cancellation_can_give_up_more_than_the_total() {
 
 #[test]
 fn the_date_of_a_typed_refund_can_show_that_it_came_before_the_excess() {
-    check_paid(
+    check_paid_in_release_8(
         "
          3min  op records transfer T1 of 49 on inv dated 2min => REVIEW
                alarm: inv T1: charged a second time
@@ -549,7 +564,7 @@ fn a_repeat_of_an_operators_report_gives_nothing_up_and_keeps_nothing() {
 
 #[test]
 fn a_repeat_of_the_answer_about_another_customer_gives_nothing_up() {
-    check_paid(
+    check_paid_in_release_8(
         "
          1d  ben asks inv of 54 version 2          => paid by P1; total 54
          1d  ben asks inv of 54 to cus-2 version 3 => paid by P1; total 54
@@ -562,7 +577,7 @@ fn a_repeat_of_the_answer_about_another_customer_gives_nothing_up() {
 
 #[test]
 fn an_answer_about_a_refund_ends_when_a_transfer_is_corrected() {
-    check_paid(
+    check_paid_in_release_8(
         "
          3d  op records transfer T1 of 10 on inv dated 2d => REVIEW
              alarm: inv T1: charged a second time

@@ -1,7 +1,7 @@
 //! The kinds of fault in an own invoice's sum that searches have found. See docs/internals/own-sum.md.
 
 use crate::check::check;
-use crate::own_sum::{check_paid, check_permitted};
+use crate::own_sum::{check_paid, check_paid_in_release_8, check_permitted};
 
 #[test]
 fn a_waiver_that_a_lower_total_has_shrunk_covers_no_new_fee() {
@@ -21,7 +21,7 @@ fn a_kept_excess_that_a_higher_total_has_shrunk_covers_no_new_discount() {
     check_paid(
         "
          1d  ben asks inv of 40 version 2 => paid by P1; total 40
-         1d  op resolves inv/1 charged P1 => PAID
+         1d  clerk resolves inv/1 charged P1 confirmed => PAID
          2d  ben asks inv of 49 version 3 => paid by P1; total 49
          3d  ben asks inv of 40 version 4 => paid by P1; total 40
          3d  sum of inv                   => question, open -9, refund 9
@@ -34,7 +34,7 @@ fn the_return_of_a_kept_excess_leaves_the_invoice_paid() {
     check_paid(
         "
          1d  ben asks inv of 40 version 2 => paid by P1; total 40
-         1d  op resolves inv/1 charged P1 => PAID
+         1d  clerk resolves inv/1 charged P1 confirmed => PAID
          2d  web tells inv P1 returned R1 of 9 dated 47h => paid by P1; total 40
          2d  sum of inv                   => finished, open 0
     ",
@@ -94,7 +94,7 @@ fn keeping_a_payment_takes_back_a_waiver_above_the_total() {
          4d  ana changes inv cancel                       => cancelled; 0 due
          5d  web tells inv P1 reversed R1 dated 119h      => needs a person: REVIEW; total 20
              alarm: inv P1: charged although cancelled
-         6d  op resolves inv/1 charged P1                 => REVIEW
+         6d  clerk resolves inv/1 charged P1 confirmed => REVIEW
          6d  sum of inv                                   => question, open -20, refund 20
     ",
     );
@@ -103,7 +103,7 @@ fn keeping_a_payment_takes_back_a_waiver_above_the_total() {
 #[test]
 fn an_undated_refund_may_be_older_than_the_report_of_its_payment() {
     check_permitted(
-        "
+        "from release 8 until 8
          0s  ana finishes inv/1 pending id P1 token 1     => pending: P1 of L.1.inv; total 49
          5d  web tells inv P1 succeeded                   => paid by P1; total 49
          5d  web tells inv P1 refunded F1 of 29           => paid by P1; total 49
@@ -116,7 +116,7 @@ fn an_undated_refund_may_be_older_than_the_report_of_its_payment() {
 
 #[test]
 fn an_answer_about_a_part_of_a_refund_ends_with_the_entry_that_it_rests_on() {
-    check_paid(
+    check_paid_in_release_8(
         "
          1d  op records transfer T1 of 20 on inv dated 23h => REVIEW
              alarm: inv T1: charged a second time
@@ -147,7 +147,7 @@ fn a_second_return_counts_although_a_repeated_success_has_taken_it() {
 
 #[test]
 fn only_money_that_was_given_up_is_offered_to_keep() {
-    check_paid(
+    check_paid_in_release_8(
         "
          1d  web tells inv P1 refunded F1 of 20 dated 23h => paid by P1; total 49
          2d  web tells inv P1 returned R1 of 4 dated 47h  => needs a person: FAILED; total 49

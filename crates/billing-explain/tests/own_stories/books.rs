@@ -21,6 +21,8 @@ pub enum View {
     Real,
     /// What billingd was told, rightly or not.
     Reported,
+    /// What billingd was rightly told.
+    WithoutSlips,
 }
 
 #[derive(Clone, Debug)]
@@ -48,6 +50,10 @@ impl Entry {
         match view {
             View::Real => self.is_real,
             View::Reported => self.is_reported && !self.is_withdrawn,
+            View::WithoutSlips => {
+                self.counts(View::Reported)
+                    && (self.is_real || matches!(self.kind, Kind::Return | Kind::Refund))
+            }
         }
     }
 
@@ -75,6 +81,8 @@ pub struct Books {
     entries: Vec<Entry>,
     /// By cancellations and waivers.
     pub given_up: i64,
+    /// From release 9, a lower total or a credit note first lowers what is due.
+    pub lowers_due_first: bool,
 }
 
 impl Books {
@@ -238,10 +246,21 @@ impl Books {
         }
     }
 
-    /// Notes that the shop bills this much less. The fall first takes the place of its waivers,
-    /// and then takes later fees back. The rest is the reason of a goodwill refund if the shop has meant
+    /// Notes that the shop bills this much less. The fall first lowers what is due, then takes the
+    /// place of its waivers, and then takes later fees back.
+    /// The rest is the reason of a goodwill refund if the shop has meant
     /// that, or if both amounts are the same.
     pub fn note_fall(&mut self, amount: i64, purpose: Purpose) {
+        let open = self.owed(View::WithoutSlips) + amount - self.held(View::WithoutSlips);
+        let due = if self.lowers_due_first {
+            open.clamp(0, amount)
+        } else {
+            0
+        };
+        for entry in &mut self.entries {
+            entry.later_fees = (entry.later_fees - due).max(0);
+        }
+        let amount = amount - due;
         let fall = (amount - self.given_up).max(0);
         self.given_up -= amount - fall;
         let rest = |entry: &Entry| (fall - entry.later_fees).max(0);

@@ -148,7 +148,11 @@ impl World {
         let has_question = facts
             .cause()
             .is_some_and(|cause| !matches!(cause, Cause::ReportedTooMuch | Cause::OpenSum));
-        self.is_listed() && (has_question || has_other_debt)
+        // Reopen and Give up ask about a gift that the shop has told nobody of.
+        let goodwill = facts.own_sum().map_or(0, |sum| sum.goodwill_minor);
+        let asks_about_gift =
+            facts.cause() == Some(Cause::OpenSum) && goodwill < self.books.goodwill(View::Real);
+        self.is_listed() && (has_question || has_other_debt || asks_about_gift)
     }
 
     fn judge_lines(&self) -> Verdict {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use billing_core::OwnChange;
 use billing_core::limits::RELEASE;
-use billing_core::release::ONE_SUM;
+use billing_core::release::{ONE_SUM, PLAIN_SUM};
 
 use crate::application::Application;
 use crate::books::{Books, Kind};
@@ -44,10 +44,12 @@ impl World {
         let mut node = Node::new(if upgrades { ONE_SUM - 1 } else { release });
         node.submit(OTHER_INVOICE, "ben", OTHER_TOTAL)
             .expect("a new invoice");
+        let mut books = Books::new(TOTAL);
+        books.lowers_due_first = node.release >= PLAIN_SUM;
         Self {
             setup: story.setup,
             node,
-            books: Books::new(TOTAL),
+            books,
             provider: Provider::default(),
             application: Application::new(TOTAL),
             slip: None,
@@ -157,6 +159,7 @@ impl World {
             Step::Upgrade => {
                 let old = self.node.clone();
                 self.node.start_release(RELEASE);
+                self.books.lowers_due_first = true;
                 self.is_judged = true;
                 self.judge_upgrade(old)?;
             }

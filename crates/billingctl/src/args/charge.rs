@@ -72,7 +72,7 @@ pub enum Charge {
     /// with `invoice paid` before you confirm it.
     ///
     /// If an application charges the invoice, to confirm a payment in question never changes what
-    /// is owed. For any other recorded payment, --charged gives up the open sum or keeps the excess.
+    /// is owed. For any other recorded payment, --charged asks before it keeps an excess.
     ///
     /// A reference is refused if it has paid another invoice, or if it is another payment (pi_...)
     /// than the attempt's own.

@@ -1,10 +1,11 @@
 //! The steps that releases after 5 have added to the rules about money. Each is one named branch,
 //! so that those rules themselves ask for no release.
 
-use billing_account::Account;
+use billing_account::{Account, Line};
 use billing_leases::Attempt;
-use billing_types::{Addition, AmountMinor, Reference};
+use billing_types::{Addition, AmountMinor, EntryKind, FactKind, Origin, Reference};
 
+use super::returns::await_retry;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Whether an operator who keeps a part payment of a cancelled invoice leaves the rest cancelled.
@@ -84,18 +85,58 @@ pub(super) fn lacks_one_sum(cx: &Context, invoice: &Invoice) -> bool {
         && !invoice.has_one_sum()
 }
 
-/// Lets the invoice need a person, unless its overpayment covers the refund. `amount` is None if
-/// the ledger has heard only of the failure. The journal's limit bounds the list.
+pub(super) fn lacks_plain_sum(cx: &Context, invoice: &Invoice) -> bool {
+    cx.has(Addition::PlainSum) && invoice.has_one_sum() && !invoice.has_plain_sum()
+}
+
+/// Returns the fact from which on an own invoice has the sum of the release in use.
+pub(super) fn sum_marker(cx: &Context) -> FactKind {
+    if cx.has(Addition::PlainSum) {
+        FactKind::PlainSum
+    } else {
+        FactKind::OneSum
+    }
+}
+
+/// Lets the invoice wait for a retry, if this entry of an own invoice is a return that a person has
+/// typed.
+pub(super) fn await_retry_after_typed(cx: &Context, invoice: &mut InvoiceHandle, kind: &EntryKind) {
+    if cx.has(Addition::TypedReturnsWait)
+        && cx.origin == Origin::Operator
+        && invoice.has_own_charges()
+        && matches!(kind, EntryKind::Dispute { .. })
+    {
+        await_retry(invoice);
+    }
+}
+
+/// Ends the wait for a retry, if a person undoes the only return.
+pub(super) fn end_wait_after_undo(cx: &Context, invoice: &mut InvoiceHandle, entry: &Reference) {
+    let account = invoice.account();
+    let returns = account.book.counted().filter(|line| line.is_dispute());
+    if cx.has(Addition::TypedReturnsWait)
+        && invoice.awaits_retry()
+        && returns.map(Line::id).eq([entry])
+    {
+        invoice.change().extension.awaits_retry = None;
+    }
+}
+
+/// Lets the invoice need a person, unless the refund was no goodwill and the overpayment covers it.
+/// `line` is None if the ledger has heard only of the failure. The journal's limit bounds the list.
 pub(super) fn note_failed_refund(
     cx: &Context,
     invoice: &mut InvoiceHandle,
     refund: &Reference,
-    amount: Option<u64>,
+    line: Option<&Line>,
 ) {
     // The review of a cancelled invoice would only ask again whether the money was owed.
     let account = invoice.account();
-    let is_in_review =
-        account.sums.excess() >= amount.unwrap_or(1) && !account.fits_cancelled_debt();
+    let was_goodwill =
+        line.is_some_and(|line| account.book.is_plain(line.position) && line.goodwill() > 0);
+    let is_in_review = account.sums.excess() >= line.map_or(1, |line| line.amount)
+        && !account.fits_cancelled_debt()
+        && !was_goodwill;
     if cx.has(Addition::FailedRefunds) && !is_in_review {
         let failed = &mut invoice.change().extension.failed_refunds;
         failed.get_or_insert_default().push(refund.clone());

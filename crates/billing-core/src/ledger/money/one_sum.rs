@@ -4,7 +4,7 @@
 use billing_account::{Account, Question};
 use billing_types::{EntryKind, Fact, FactKind, Origin};
 
-use super::additions::lacks_one_sum;
+use super::additions::{lacks_one_sum, lacks_plain_sum, sum_marker};
 use super::journal::{append_by_ledger, new_fact, open_journal};
 use super::older::one_sum::{count_accepted_version, count_waiting_total};
 use super::waivers::{add_waiver, explain_refunds};
@@ -13,15 +13,13 @@ use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 /// Gives an own invoice the one sum, if it lacks that. The caller must then decide its status.
 pub(super) fn adopt_one_sum(cx: &mut Context, invoice: &mut InvoiceHandle) {
     if !lacks_one_sum(cx, invoice) {
+        if lacks_plain_sum(cx, invoice) {
+            push_marker(cx, invoice);
+        }
         return;
     }
     let old = (!is_read_alike(invoice)).then(|| invoice.account());
-    let marker = Fact {
-        origin: Origin::Ledger,
-        recorded_at: None,
-        ..new_fact(cx, invoice, FactKind::OneSum)
-    };
-    open_journal(invoice.change()).push(marker);
+    push_marker(cx, invoice);
     let Some(old) = old else {
         return;
     };
@@ -38,6 +36,15 @@ pub(super) fn adopt_one_sum(cx: &mut Context, invoice: &mut InvoiceHandle) {
         };
         append_by_ledger(cx, invoice, changed);
     }
+}
+
+fn push_marker(cx: &Context, invoice: &mut InvoiceHandle) {
+    let marker = Fact {
+        origin: Origin::Ledger,
+        recorded_at: None,
+        ..new_fact(cx, invoice, sum_marker(cx))
+    };
+    open_journal(invoice.change()).push(marker);
 }
 
 /// Records what a cancellation or an accepted sum from before the one sum has given up. An

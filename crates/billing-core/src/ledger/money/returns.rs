@@ -4,17 +4,18 @@ use billing_account::{Account, Line};
 use billing_types::{
     AmountMinor, AuditEvent, Detail, DisputeStage, Doubt, EntryKind, Evidence, Fact, FactKind,
     InvoiceStatus, Money, Origin, PaymentNews, Posting, RecordEntry, Reference, Rejection, Reply,
-    ReportOnPayment, VoidReason, invalid,
+    ReportOnPayment, VoidReason, invalid, rule,
 };
 
-use super::additions::note_failed_refund;
+use super::additions::{await_retry_after_typed, note_failed_refund};
 use super::change::change_money;
 use super::doubts::doubt_money_back;
 use super::journal::{
-    append_fact, audit_entry, check_entry_limit, check_room, new_fact, open_journal, posting_of,
+    append_by_ledger, append_fact, audit_entry, check_entry_limit, check_room, new_fact,
+    open_journal, posting_of,
 };
 use super::status::MoneyChangeCause;
-use crate::ledger::record::{Context, InvoiceHandle};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Records a refund or a lost dispute. It counts for at most what such entries have left of the
 /// payment, and an operator cannot type more.
@@ -80,6 +81,9 @@ pub(crate) fn record_return(
     entry.currency = payment.posting.currency;
     entry.test = payment.posting.test;
     let counts = payment.counts && !account.book.is_void(&record.id);
+    if counts {
+        await_retry_after_typed(cx, invoice, &record.kind);
+    }
     change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
         audit_entry(cx, invoice, &entry);
         let mut fact = new_fact(cx, invoice, FactKind::Entry(Box::new(entry)));
@@ -87,7 +91,19 @@ pub(crate) fn record_return(
             // The invoice was PAID only within this command.
             fact.status = InvoiceStatus::Review;
         }
+        let is_goodwill = counts && !is_dispute && can_only_be_goodwill(invoice);
         open_journal(invoice.change()).push(fact);
+        if is_goodwill {
+            let refund = record.id.clone();
+            append_by_ledger(
+                cx,
+                invoice,
+                FactKind::RefundExplained {
+                    refund,
+                    returned: 0,
+                },
+            );
+        }
         doubt_money_back(cx, invoice, &record.id);
         if is_dispute && counts {
             let taken = currency.map_or(amount.to_string(), |currency| {
@@ -103,6 +119,14 @@ pub(crate) fn record_return(
         }
     });
     invoice.status_reply()
+}
+
+/// Whether the ledger itself takes the invoice's next refund for goodwill.
+pub(crate) fn can_only_be_goodwill(invoice: &Invoice) -> bool {
+    invoice.has_plain_sum()
+        && !invoice.may_be_charged()
+        && invoice.next_debt().is_none()
+        && invoice.account().is_plainly_paid()
 }
 
 /// Notes that the provider shows an entry which an operator has typed. It cannot be undone any
@@ -216,7 +240,7 @@ pub(crate) fn reverse_entry(
         }
     });
     if matches!(report.news, PaymentNews::RefundFailed { .. }) && void.is_none() {
-        note_failed_refund(cx, invoice, id, line.map(|refund| refund.amount));
+        note_failed_refund(cx, invoice, id, line);
     }
     Ok(())
 }
@@ -262,5 +286,12 @@ pub(crate) fn payment_of<'a>(
             Err(invalid("payment_id", "that of a recorded payment"))
         }
         payment => Ok(payment),
+    }
+}
+
+/// Lets no attempt begin before a retry, because a bank has returned money.
+pub(crate) fn await_retry(invoice: &mut InvoiceHandle) {
+    if rule!(ReturnWaitsForRetry) {
+        invoice.change().extension.awaits_retry = Some(());
     }
 }

@@ -11,7 +11,7 @@ use billing_types::{
     UndoableAction, invalid,
 };
 
-use super::additions::corrects_guessed_amounts;
+use super::additions::{await_retry_after_typed, corrects_guessed_amounts, end_wait_after_undo};
 use super::change::{append_facts, change_money};
 use super::doubts::doubt_money_back;
 use super::entries::check_credit;
@@ -85,6 +85,13 @@ pub(crate) fn undo_action(
     if action.kind == ActionKind::Cancellation {
         invoice.change().extension.stop_reason = None;
     }
+    if let Some(entry) = action
+        .entry
+        .as_ref()
+        .filter(|_| action.kind == ActionKind::Dispute)
+    {
+        end_wait_after_undo(cx, invoice, entry);
+    }
     if let Some(rise) = rise {
         // The ledger asks again, about the newest amount that it has heard of.
         invoice.change().extension.rise.get_or_insert(rise);
@@ -137,6 +144,9 @@ pub(crate) fn correct_entry(
         check_entry_limit(invoice, &account)?;
     }
     check_new_amount(cx, invoice, &account, line, amount.get())?;
+    if is_void {
+        await_retry_after_typed(cx, invoice, line.kind());
+    }
     change_money(cx, invoice, MoneyChangeCause::Correction, |cx, invoice| {
         let entry = id.clone();
         append_fact(

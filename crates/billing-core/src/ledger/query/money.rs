@@ -189,6 +189,11 @@ fn action_of<'a>(
     let book = &account.book;
     let is_by_person = fact.origin != Origin::Ledger;
     let amount_of = |id| book.line(id).map_or(0, |line: &Line| line.amount);
+    // A person can undo the ledger's own word that a refund is goodwill.
+    let is_goodwill = |id| {
+        let mut refunds = book.refunds().filter(|line| line.id() == id);
+        refunds.any(|line| book.is_plain(line.position) && line.goodwill() > 0)
+    };
     match &fact.kind {
         FactKind::Entry(posting) => {
             let line = book.line(&posting.id)?;
@@ -259,7 +264,7 @@ fn action_of<'a>(
         FactKind::Accepted { owed } => Some((ActionKind::Keep, None, owed.unwrap_or(0))),
         FactKind::PartWasOwed => Some((ActionKind::Keep, None, 0)),
         FactKind::Kept { payment } => Some((ActionKind::Keep, Some(payment), amount_of(payment))),
-        FactKind::RefundExplained { refund, returned } if is_by_person => {
+        FactKind::RefundExplained { refund, returned } if is_by_person || is_goodwill(refund) => {
             Some((ActionKind::Answer, Some(refund), *returned))
         }
         FactKind::GiftConfirmed { refund, gift } => {

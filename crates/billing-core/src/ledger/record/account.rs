@@ -93,7 +93,13 @@ impl Invoice {
     /// Whether the invoice has the one sum of an own invoice. Cheaper than the account.
     pub(crate) fn has_one_sum(&self) -> bool {
         let mut journal = self.extension.journal.iter().flatten();
-        journal.any(|fact| matches!(fact.kind, FactKind::OneSum))
+        journal.any(|fact| matches!(fact.kind, FactKind::OneSum | FactKind::PlainSum))
+    }
+
+    /// Whether the invoice's next refund changes nothing of what it is owed.
+    pub(crate) fn has_plain_sum(&self) -> bool {
+        let mut journal = self.extension.journal.iter().flatten();
+        journal.any(|fact| matches!(fact.kind, FactKind::PlainSum))
     }
 
     /// Returns the stored journal, or else the one with which the record would begin.

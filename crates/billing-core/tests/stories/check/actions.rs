@@ -154,7 +154,7 @@ impl Play {
         let journal = self.view(id)?.extension.journal?;
         let marker = journal
             .iter()
-            .position(|fact| fact.kind == FactKind::OneSum)?;
+            .position(|fact| matches!(fact.kind, FactKind::OneSum | FactKind::PlainSum))?;
         marker.try_into().ok()
     }
 

@@ -3,12 +3,12 @@
 
 use billing_account::{Account, Line, Question};
 use billing_types::{
-    AmountMinor, EntryKind, Evidence, Fact, FactKind, Money, Origin, Reference, Rejection, Reply,
-    RequeueInvoice, invalid,
+    Addition, AmountMinor, EntryKind, Evidence, Fact, FactKind, Money, Origin, Reference,
+    Rejection, Reply, RequeueInvoice, invalid,
 };
 
 use crate::ledger::money::{
-    MoneyChangeCause, append_fact, change_money, check_room, needs_review, new_fact,
+    MoneyChangeCause, append_fact, append_facts, change_money, check_room, needs_review, new_fact,
     requeue_invoice, waiver,
 };
 use crate::ledger::own_charge::no_charge::await_next_call;
@@ -18,7 +18,7 @@ use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 enum Confirmation {
     /// The merchant keeps this much of the excess.
     Keep(u64),
-    /// The merchant gives up this open sum.
+    /// Before release 9, the merchant gives up this open sum.
     GiveUp(u64),
     /// The question about the payment ends, and no sum changes.
     EndQuestion,
@@ -42,7 +42,9 @@ pub(crate) fn give_up(
     let account = invoice.account();
     let open = account.sums.uncollected();
     let newest = account.book.standing_waivers().last();
-    if open == 0 && newest.is_some_and(|line| line.waiver.amount == amount.get().cast_signed()) {
+    let is_repeat = newest.is_some_and(|line| line.waiver.amount == amount.get().cast_signed())
+        || given_up_last(invoice, &account) == amount.get();
+    if open == 0 && is_repeat {
         return invoice.status_reply();
     }
     if open == 0 || !invoice.is_settled() {
@@ -63,11 +65,55 @@ pub(crate) fn give_up_open_sum(
 ) -> Result<(), Rejection> {
     let account = invoice.account();
     let open = account.sums.uncollected();
-    if open > 0 && invoice.is_settled() {
-        check_room(invoice)?;
-        waive(cx, invoice, &account, open.cast_signed(), None);
+    if open == 0 || !invoice.is_settled() {
+        return Ok(());
     }
-    Ok(())
+    check_room(invoice)?;
+    let facts = facts_that_give_up(invoice, &account, &account, open);
+    audit_waiver(cx, invoice, open, None);
+    append_facts(cx, invoice, MoneyChangeCause::Other, facts).map(drop)
+}
+
+/// Returns the facts that give `amount` up. The unexplained refunds of `before` become goodwill
+/// first, and the rest is a waiver in the account `after`.
+fn facts_that_give_up(
+    invoice: &Invoice,
+    before: &Account,
+    after: &Account,
+    amount: u64,
+) -> Vec<FactKind> {
+    let mut rest = amount;
+    let mut facts = Vec::new();
+    for (line, part) in before.unexplained_refunds(&invoice.journal()) {
+        let gift = part.min(rest);
+        rest -= gift;
+        let refund = line.id().clone();
+        let returned = line.amount - gift;
+        facts.push(FactKind::RefundExplained { refund, returned });
+    }
+    if rest > 0 {
+        facts.push(waiver(after, rest.cast_signed(), None));
+    }
+    facts
+}
+
+/// Returns how much the newest command has given up, if that has made a refund goodwill.
+fn given_up_last(invoice: &Invoice, account: &Account) -> u64 {
+    let journal = invoice.journal();
+    let newest = journal.last().and_then(Fact::recorded_at);
+    let amount = |fact: &Fact| match &fact.kind {
+        FactKind::RefundExplained { refund, .. } => account.book.line(refund).map(Line::goodwill),
+        FactKind::Waived(waiver) => u64::try_from(waiver.amount).ok(),
+        _ => None,
+    };
+    let facts = journal
+        .iter()
+        .enumerate()
+        .rev()
+        .take_while(|(position, fact)| {
+            account.book.is_plain(*position) && fact.recorded_at == newest
+        });
+    facts.map_while(|(_, fact)| amount(fact)).sum()
 }
 
 /// Makes `amount` due on a PAID or CANCELLED invoice. Whatever else a requeue would make due is
@@ -94,6 +140,7 @@ pub(crate) fn reopen(
         let bound = format!("at most {most}, which is unpaid");
         return Err(invalid("amount_minor", bound));
     };
+    let facts = facts_that_give_up(invoice, &invoice.account(), &reopened, rest);
     let id = invoice.id.clone();
     requeue_invoice(
         cx,
@@ -104,14 +151,15 @@ pub(crate) fn reopen(
         },
     )?;
     if rest > 0 {
-        waive(cx, invoice, &reopened, rest.cast_signed(), None);
+        audit_waiver(cx, invoice, rest, None);
+        append_facts(cx, invoice, MoneyChangeCause::Other, facts)?;
     }
     await_next_call(cx, invoice);
     invoice.status_reply()
 }
 
-/// Takes an operator's "charged" for a payment that counts already. A command that may be a
-/// repeat keeps money only if the act is confirmed or has a version.
+/// Takes an operator's "charged" for a payment that counts already. It keeps money
+/// only if the act is confirmed or has a version.
 pub(crate) fn confirm_own_payment(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
@@ -120,6 +168,7 @@ pub(crate) fn confirm_own_payment(
 ) -> Result<(), Rejection> {
     let id = payment.id();
     let last_report = last_report_of(invoice, id);
+    let only_records = cx.has(Addition::ChargedOnlyRecords);
     let is_deliberate = cx.act.confirmed || cx.act.has_version;
     match confirmation_of(invoice, account, payment, last_report) {
         Confirmation::Keep(_) if last_report.is_some() && !is_deliberate => {
@@ -127,11 +176,23 @@ pub(crate) fn confirm_own_payment(
                          keeps the money that is too much";
             return Err(invalid("confirmed", bound));
         }
+        // The person may only mean to report a payment that a webhook has just recorded.
+        Confirmation::Keep(kept) if only_records && !is_deliberate => {
+            let money = invoice
+                .currency()
+                .map(|currency| Money::new(kept, currency));
+            let money = money.map_or(kept.to_string(), |money| money.to_string());
+            let bound = format!(
+                "set: {id} is recorded already, and to confirm it keeps the {money} that are too much"
+            );
+            return Err(invalid("confirmed", bound));
+        }
+        Confirmation::GiveUp(_) if only_records => {}
         Confirmation::Keep(kept) => {
             // A hidden part of the waivers would otherwise replace the money that the merchant
             // keeps.
             let shown = account.sums.own.map_or(0, |own| own.given_up);
-            let hidden = (account.book.waived() - shown).max(0);
+            let hidden = (account.waived() - shown).max(0);
             waive(cx, invoice, account, -kept.cast_signed() - hidden, Some(id));
         }
         Confirmation::GiveUp(open) => waive(cx, invoice, account, open.cast_signed(), None),
@@ -153,17 +214,21 @@ fn waive(
     amount: i64,
     kept: Option<&Reference>,
 ) {
+    audit_waiver(cx, invoice, amount.unsigned_abs(), kept);
+    change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
+        append_fact(cx, invoice, waiver(account, amount, kept));
+    });
+}
+
+fn audit_waiver(cx: &mut Context, invoice: &Invoice, amount: u64, kept: Option<&Reference>) {
     if let Some(currency) = invoice.currency() {
-        let money = Money::new(amount.unsigned_abs(), currency);
+        let money = Money::new(amount, currency);
         let words = match kept {
             Some(payment) => format!("a person has kept {money} of {payment}"),
             None => format!("a person has given up {money}"),
         };
         cx.audit_decision(&invoice.id, &words);
     }
-    change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
-        append_fact(cx, invoice, waiver(account, amount, kept));
-    });
 }
 
 /// Returns how much of the excess a person may keep with this payment. One payment too many must be

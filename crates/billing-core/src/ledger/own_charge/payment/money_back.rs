@@ -7,9 +7,7 @@ use billing_types::{
 };
 
 use super::dates::replace_assumed_date;
-use super::questions::{
-    await_retry, claim_returned_payment, is_second_id_in_question, question_payment,
-};
+use super::questions::{claim_returned_payment, is_second_id_in_question, question_payment};
 use super::reversals::{follow_return_dates, note_date_of_return, reverse_money_back};
 use super::second_ids::{own_payment_beside, payment_that_may_be};
 use super::success::record_implied_success;
@@ -17,8 +15,8 @@ use super::tracked::{
     Order, Report, entry_of, holds_entry, is_unresolved, loss_of, order_of, track_payment,
 };
 use crate::ledger::money::{
-    BackKind, Direction, direction_of, has_money_back_of, kind_of_money_back, record_return,
-    twin_entries, verify_entry,
+    BackKind, Direction, await_retry, direction_of, has_money_back_of, kind_of_money_back,
+    record_return, twin_entries, verify_entry,
 };
 use crate::ledger::own_charge::additions::is_repeat_in_release_7;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};

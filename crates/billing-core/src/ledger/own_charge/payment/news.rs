@@ -10,8 +10,8 @@ use billing_types::limits::{DAY_MS, EARLY_NEWS_MAX, REFERENCES_TRIED};
 use billing_types::own_payment::EarlyNews;
 use billing_types::{
     Addition, AttemptNumber, AuditEvent, Awaited, Bound, Charged, Day, Detail, Doubt, Evidence,
-    FencingToken, IdempotencyKey, Owner, PaymentStatus, QuestionPayment, Rejection, Reply,
-    ReportPayment, Resolution, TimeRange, UnrecordedNews, invalid, rule,
+    FencingToken, IdempotencyKey, Owner, PaymentStatus, QuestionPayment, Reference, Rejection,
+    Reply, ReportPayment, Resolution, TimeRange, UnrecordedNews, invalid, rule,
 };
 
 use super::answers::note_unrecorded_news;
@@ -224,6 +224,10 @@ fn keep_early_news(
     if kept.contains(&early) {
         return Ok(());
     }
+    if kept.len() >= EARLY_NEWS_MAX && cx.has(Addition::EarlyFailuresYield) {
+        forget_oldest_failure(invoice);
+    }
+    let kept = invoice.extension.early_news.as_deref().unwrap_or_default();
     Bound::ChargesPerInvoice.check(kept.len(), EARLY_NEWS_MAX)?;
     let words = format!(
         "news about payment {} waits for the invoice",
@@ -243,6 +247,28 @@ fn keep_early_news(
         });
     }
     Ok(())
+}
+
+/// Drops the kept news of the oldest payment that has failed, and has never moved money.
+fn forget_oldest_failure(invoice: &mut InvoiceHandle) {
+    let kept = invoice.extension.early_news.as_deref().unwrap_or_default();
+    let has_only_failed = |payment: &Reference| {
+        let statuses = kept.iter().filter(|early| early.news.payment == *payment);
+        let mut statuses = statuses.map(|early| &early.news.status).rev();
+        matches!(statuses.next(), Some(PaymentStatus::Failed(_)))
+            && statuses.all(|status| {
+                matches!(
+                    status,
+                    PaymentStatus::Failed(_) | PaymentStatus::Pending { .. }
+                )
+            })
+    };
+    let mut payments = kept.iter().map(|early| &early.news.payment);
+    if let Some(failed) = payments.find(|payment| has_only_failed(payment)).cloned()
+        && let Some(kept) = &mut invoice.change().extension.early_news
+    {
+        kept.retain(|early| early.news.payment != failed);
+    }
 }
 
 /// Records the kept news in its order of arrival, once the debt is stated.

@@ -3,7 +3,7 @@
 use billing_account::{Line, Question};
 use billing_types::{
     Addition, AttemptNumber, AuditEvent, Charged, Doubt, Evidence, FactKind, FencingToken,
-    Reference, VoidReason, rule,
+    Reference, VoidReason,
 };
 
 use super::tracked::{attempt_of, entry_of, is_unresolved, unnamed_payment_of};
@@ -56,13 +56,6 @@ pub(super) fn claim_returned_payment(
         settle_by_entry(cx, invoice, number, &entry);
     }
     is_claimed
-}
-
-/// Lets no attempt begin before a retry, because a bank has returned money.
-pub(super) fn await_retry(invoice: &mut InvoiceHandle) {
-    if rule!(ReturnWaitsForRetry) {
-        invoice.change().extension.awaits_retry = Some(());
-    }
 }
 
 /// Ends the unresolved attempt `number` with a payment that is in question as that of another

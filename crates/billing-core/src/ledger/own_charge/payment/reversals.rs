@@ -11,14 +11,14 @@ use billing_types::{
     Rejection, ReportOnPayment, TimeRange, VoidReason, WallTime, invalid, rule,
 };
 
-use super::questions::{await_retry, question_payment};
+use super::questions::question_payment;
 use super::second_ids::{join_payments, payment_that_may_be};
 use super::success::record_implied_success;
 use super::tracked::{Report, Source, entry_of, holds_entry, note_date};
 use crate::ledger::money::{
-    BackKind, Direction, MoneyChangeCause, append_by_ledger, change_money, count_again,
-    dates_of_return, direction_of, doubt_money_back, has_assumed_date, kind_of_money_back,
-    reverse_entry, store_return_dates, suspect_reversal,
+    BackKind, Direction, MoneyChangeCause, append_by_ledger, await_retry, can_only_be_goodwill,
+    change_money, count_again, dates_of_return, direction_of, doubt_money_back, has_assumed_date,
+    kind_of_money_back, reverse_entry, store_return_dates, suspect_reversal,
 };
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
@@ -226,8 +226,22 @@ fn take_money_again(
         .iter_mut()
         .for_each(|ids| ids.retain(|id| id != line.id()));
     failed.take_if(|ids| ids.is_empty());
+    let is_goodwill = line.is_refund()
+        && invoice.account().book.is_plain(line.position)
+        && can_only_be_goodwill(invoice);
     change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
         count_again(cx, invoice, &again);
+        if is_goodwill {
+            let refund = line.id().clone();
+            append_by_ledger(
+                cx,
+                invoice,
+                FactKind::RefundExplained {
+                    refund,
+                    returned: 0,
+                },
+            );
+        }
         doubt_money_back(cx, invoice, line.id());
     });
     if let EntryKind::Dispute { payment } = line.kind() {

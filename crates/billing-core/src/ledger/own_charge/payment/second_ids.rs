@@ -8,10 +8,10 @@ use billing_types::{
     Addition, Doubt, EntryKind, Evidence, FactKind, Reference, Rejection, WallTime, invalid,
 };
 
-use super::questions::{await_retry, question_payment};
+use super::questions::question_payment;
 use super::tracked::{attempt_of, entry_of, note_date};
 use crate::ledger::money::{
-    MoneyChangeCause, append_fact, change_money, check_room, doubt_money_back,
+    MoneyChangeCause, append_fact, await_retry, change_money, check_room, doubt_money_back,
 };
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 

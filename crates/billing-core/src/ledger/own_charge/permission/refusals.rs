@@ -6,6 +6,7 @@ use billing_types::{
     Addition, OwnChargeState, OwnLease, OwnPermission, Rejection, Reply, RequestId, invalid, rule,
 };
 
+use super::debt::hide_other_payers_payment;
 use super::request::Begin;
 use crate::ledger::collection::standing_refusals;
 use crate::ledger::own_charge::invoice::versions::reply_with;
@@ -56,6 +57,7 @@ pub(super) fn refuse_begin(
     state: OwnChargeState,
 ) -> Reply {
     use_up_request(cx, begin.request);
+    let state = hide_other_payers_payment(cx, invoice, begin, state);
     note_answer_to_begin(cx, invoice, begin, Some(&state));
     reply_with(invoice, state)
 }

@@ -75,6 +75,7 @@ fn is_plain(journal: &[Fact], account: &Account) -> bool {
         | FactKind::SamePayment { .. }
         | FactKind::Answered { .. }
         | FactKind::OneSum
+        | FactKind::PlainSum
         | FactKind::Waived(_)
         | FactKind::Dated { .. }
         | FactKind::Chargeback(_)

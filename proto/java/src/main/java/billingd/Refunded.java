@@ -1,7 +1,7 @@
 package billingd;
 
 /**
- * You have given money back. It first returns an overpayment, and the rest is goodwill.
+ * You have given money back. It returns an overpayment, is goodwill, or needs a person.
  *
  * @param paymentId the provider's id of the payment
  * @param refundId the provider's id of the refund. If it is the payment's, a person is asked
