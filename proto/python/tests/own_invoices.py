@@ -20,7 +20,7 @@ from charging import (
     returning,
     wait_until_free,
 )
-from support import billingctl
+from support import confirm
 
 DECLINED_FOR_GOOD = returning(billingd.Declined("customer_not_found", never=True))
 
@@ -180,7 +180,7 @@ class Instalments(Charging):
         self.credit_the_rest()
         self.client.report_payment(self.name, billingd.Charged(self.name))
         self.assertTrue(is_listed(self.name))
-        billingctl("charge", "resolve", self.name, "--charged", self.name, "--evidence=owed")
+        confirm("charge", "resolve", self.name, "--charged", self.name, "--evidence=owed")
         self.assertFalse(self.may_split())
 
     def test_a_payment_whose_reply_was_lost_stops_the_split(self) -> None:

@@ -113,7 +113,7 @@ test("an invoice takes a fee, a retry, a credit note, a transfer and a refund", 
     returnedMinor: 0,
     dueMinor: 0,
     toRefundMinor: 0,
-    needsPerson: false,
+    needsPerson: true, // The invoice was lowered, so a person says whether the refund is goodwill.
   });
 });
 

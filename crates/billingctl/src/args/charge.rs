@@ -18,7 +18,7 @@ Examples:
   billingctl charge resolve inv-7 --charged pi_3MtwBw \\
       --evidence \"dashboard, 12:04 UTC\"
   billingctl charge resolve inv-7 --key demo.2.inv-7 --pending PM0042
-  billingctl charge resolve --file export.csv --dry-run \\
+  billingctl charge resolve --file export.csv --time-zone UTC --dry-run \\
       --complete-since 2026-12-01T00:00Z --complete-before 2026-12-02T09:00Z";
 
 const EXPORT: &str = "Reading the file";

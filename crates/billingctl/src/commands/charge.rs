@@ -313,8 +313,8 @@ async fn typed_money(
     Ok((minor, currency))
 }
 
-/// Names the money that `--charged` has just given up or kept, and its undo. The operator may only
-/// have meant to report a payment, which a webhook has recorded a moment earlier.
+/// Names the money that `--charged` has just kept, and its undo. While release 8 is in use, it may
+/// also have given up a sum unasked.
 async fn waiver_note(cluster: &Cluster, before: Option<InvoiceFacts>) -> Option<String> {
     let before = before.filter(|before| before.own_sum().is_some())?;
     let after = cluster.invoice(before.invoice_id()).await.ok()?;

@@ -239,9 +239,11 @@ fn check_not_recorded(
         entry_amount(known)
     );
     let date = line.date.map(|day| format!(" --date {day}"));
+    let is_same_id = known.id.as_str().to_lowercase() == line.reference.to_lowercase();
+    let other_reference = if is_same_id { " --other-reference" } else { "" };
     let next = format!(
         "if it is, delete this line; only if the money has come twice: billingctl invoice paid {} \
-         --reference {} --amount {}{} --second-transfer",
+         --reference {} --amount {}{} --second-transfer{other_reference}",
         quoted(&line.invoice_id),
         quoted(&line.reference),
         quoted(&entry_amount(known)),
