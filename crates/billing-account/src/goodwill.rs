@@ -5,13 +5,15 @@
 
 use std::collections::BTreeSet;
 
-use billing_types::journal::{Fact, Origin};
+use billing_types::ids::WallTime;
+use billing_types::journal::{EntryDate, Fact, Origin};
+use billing_types::limits::DAY_MS;
 use billing_types::reply::InvoiceStatus;
 
 use crate::account::Account;
 use crate::book::{Book, Line, Returned};
 use crate::older_goodwill;
-use crate::own_sum::{changes, excess_at, sums, waived, whole_at};
+use crate::own_sum::{changes, excess_at, missing_at, sums, waived, whole_at};
 use crate::purposes::Purposes;
 
 /// Each later fact can triple the amounts that a refund may have returned.
@@ -38,13 +40,8 @@ pub(crate) fn purposes(journal: &[Fact], book: &Book) -> Purposes {
         let doubt = doubt.min(refund.goodwill());
         questioned += doubt;
         let may_be_gift = if is_listed { 0 } else { unexplained(refund) };
-        let possible = amounts_between(
-            book,
-            &stored,
-            refund,
-            returned - may_be_gift,
-            returned + doubt,
-        );
+        let bounds = (returned - may_be_gift, returned + doubt);
+        let possible = amounts_between(journal, book, &stored, refund, bounds);
         let unanswered = Line {
             explained: None,
             ..refund.clone()
@@ -54,24 +51,28 @@ pub(crate) fn purposes(journal: &[Fact], book: &Book) -> Purposes {
     purposes
 }
 
-/// Returns both bounds, and the amounts between them that some of the later facts add up to. A
-/// person is asked about each in turn.
+/// Returns both bounds, and the amounts between them that some of the facts since the refund add up
+/// to. A person is asked about each in turn.
 fn amounts_between(
+    journal: &[Fact],
     book: &Book,
     stored: &Returned,
     refund: &Line,
-    least: u64,
-    most: u64,
+    (least, most): (u64, u64),
 ) -> Vec<u64> {
-    let mut amounts = BTreeSet::from([least, most]);
+    let mut if_gift = stored.clone();
+    if_gift.0.insert(0, (refund.id().clone(), least));
+    let excess = excess_at(book, stored, refund.position - 1);
+    let mut amounts = BTreeSet::from([least, most, excess.clamp(least, most)]);
     for position in changes(book) {
-        if position > refund.position && least < most && amounts.len() < AMOUNTS_MAX {
+        if least < most && amounts.len() < AMOUNTS_MAX && is_later(journal, book, position, refund)
+        {
             let money = book.payments().filter(|line| line.position == position);
             let money: u64 = money
                 .map(|line| line.amount.saturating_sub(line.moved))
                 .sum();
             let parts = [
-                new_excess(book, stored, position),
+                new_excess(book, &if_gift, position),
                 fall_at(book, position) + money,
             ];
             let sums = amounts.iter().flat_map(|sum| parts.map(|part| sum + part));
@@ -79,6 +80,26 @@ fn amounts_between(
         }
     }
     amounts.into_iter().collect()
+}
+
+/// Whether the fact at `position` was reported after the refund, or has surely happened after it.
+fn is_later(journal: &[Fact], book: &Book, position: usize, refund: &Line) -> bool {
+    // A day stands for any time in it.
+    let margin_ms = |date: EntryDate| date.day.map_or(0, |_| DAY_MS / 2);
+    let made_by = refund
+        .posting
+        .date
+        .map(|date| date.at.plus(margin_ms(date)));
+    let line = book.lines.iter().find(|line| line.position == position);
+    let recorded_at = journal[position].recorded_at;
+    let happened_at = match line.and_then(|line| line.posting.date) {
+        Some(date) => recorded_at.min(Some(WallTime(date.at.0.saturating_sub(margin_ms(date))))),
+        None => recorded_at,
+    };
+    position > refund.position
+        || (position > 0
+            && position < refund.position
+            && happened_at.map(WallTime::second) > made_by.map(WallTime::second))
 }
 
 /// Returns by how much the fact at `position` has raised the excess.
@@ -106,16 +127,25 @@ fn unexplained(journal: &[Fact], book: &Book, stored: &Returned, refund: &Line) 
     if refund.answer().is_some() || is_owed {
         return 0;
     }
-    let excess = excess_at(book, stored, refund.position - 1);
-    refund.amount.saturating_sub(excess)
+    // The refund's news may be late, so it cannot have returned an excess from after its date.
+    let later_excess: u64 = changes(book)
+        .into_iter()
+        .filter(|position| {
+            *position < refund.position && is_later(journal, book, *position, refund)
+        })
+        .map(|position| new_excess(book, stored, position))
+        .sum();
+    let unseen = later_excess + missing_at(book, refund.position);
+    let excess = excess_at(book, stored, refund.position - 1).saturating_sub(unseen);
+    refund.amount.saturating_sub(excess + refund.goodwill())
 }
 
 /// Returns how much of a refund's goodwill later facts put in question.
 ///
-/// A later fall may be the refund's reason, or a further discount. And if only the ledger has taken
-/// the refund for goodwill, later money may have come before it.
+/// A later fall may be the refund's reason, or a further discount. Money that is reported later may
+/// have come before the refund. After a person's word, that concerns only money with an earlier date.
 fn doubted_goodwill(journal: &[Fact], book: &Book, stored: &Returned, refund: &Line) -> u64 {
-    if refund.goodwill() == 0 {
+    if refund.answer().is_none() {
         return 0;
     }
     let since = refund.explained_at;
@@ -125,9 +155,11 @@ fn doubted_goodwill(journal: &[Fact], book: &Book, stored: &Returned, refund: &L
         .filter(|position| *position > since && (is_assumed || fall_at(book, *position) > 0))
         .map(|position| new_excess(book, stored, position))
         .sum();
+    let may_be_missed = |line: &&Line| is_assumed || line.at() < journal[since].recorded_at;
     let later_money = book
         .payments()
-        .filter(|line| is_assumed && line.is_from_outside() && line.counts_since > since)
+        .filter(|line| line.is_from_outside() && line.counts_since > since)
+        .filter(may_be_missed)
         .map(|line| line.amount);
     later_excess.max(later_money.sum())
 }
@@ -142,8 +174,10 @@ impl Line {
 
     /// The part of a refund that a fact gives up.
     pub fn goodwill(&self) -> u64 {
-        self.answer()
-            .map_or(0, |returned| self.amount.saturating_sub(returned))
+        let answered = self
+            .answer()
+            .map(|returned| self.amount.saturating_sub(returned));
+        answered.unwrap_or(self.sure_gift.min(self.amount))
     }
 }
 

@@ -150,7 +150,8 @@ pub(crate) fn owed_at(book: &Book, returned: &Returned, position: usize) -> i64 
         let mut change = whole - whole_before;
         if change < 0 && given_up > 0 && book.is_plain(at) {
             // A fall first lowers what is due.
-            let due = whole_before - given_up - covered_as_shown(book, returned, at);
+            let covered = covered_at(book, returned, at) - missing_at(book, at).cast_signed();
+            let due = whole_before - given_up - covered;
             change = (change + due.max(0)).min(0);
         }
         given_up = after_change(given_up, change);
@@ -199,21 +200,19 @@ fn covered_at(book: &Book, returned: &Returned, position: usize) -> i64 {
         .sum()
 }
 
-/// As [`covered_at`], without the money of a return that was reversed only later.
-fn covered_as_shown(book: &Book, returned: &Returned, position: usize) -> i64 {
+/// Returns the money that was missing at `position`, because its return was reversed only later.
+pub(crate) fn missing_at(book: &Book, position: usize) -> u64 {
     let was_missing = |line: &&Line| {
         let reversal = line.void.filter(|void| void.reason == VoidReason::Reversed);
         line.is_dispute()
             && line.position <= position
             && reversal.is_some_and(|void| void.position > position)
     };
-    let missing: u64 = book
-        .lines
+    book.lines
         .iter()
         .filter(was_missing)
         .map(|line| line.amount)
-        .sum();
-    covered_at(book, returned, position) - missing.cast_signed()
+        .sum()
 }
 
 /// Returns the money above what is owed, after the fact at `position`.

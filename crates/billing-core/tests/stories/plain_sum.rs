@@ -115,6 +115,28 @@ fn an_unexplained_refund_stops_the_charges_of_an_open_invoice() {
 }
 
 #[test]
+fn a_cancellation_leaves_an_unexplained_refund_to_a_person() {
+    check_permitted(
+        "from release 9
+         0s  ana finishes inv/1 declined wait 1s token 1 => not before 1000 ms; total 49
+         1d  ana changes inv transfer T1 of 30           => not before 0 ms; 19 due
+         2d  clerk records refund F1 of 20 from T1 on inv => REVIEW
+             alarm: inv T1: charged with another sum than invoiced
+         3d  ana changes inv cancel                      => cancelled; 0 due
+         3d  sum of inv                                  => invoice_changed, open 20, given up 19",
+    );
+}
+
+#[test]
+fn a_refund_returns_no_excess_from_after_its_date() {
+    check_paid(
+        "2d  ben asks inv of 44 version 2               => paid by P1; total 44
+         3d  web tells inv P1 refunded F1 of 5 dated 1d => paid by P1; total 44
+         3d  step of inv                                => ExplainRefund 5, F1",
+    );
+}
+
+#[test]
 fn a_credit_note_first_lowers_what_is_due_and_only_then_a_waiver() {
     check_paid(
         "1d  ben asks inv of 59 version 2       => paid by P1; total 59

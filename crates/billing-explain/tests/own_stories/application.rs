@@ -315,7 +315,10 @@ impl World {
     /// Whether a change of the debt would count before a total that waits. The order of both can decide
     /// what a refund was for, so the shop waits too.
     fn would_overtake_total(&self) -> bool {
-        self.uncounted_change() != 0 && self.books.has_money_back()
+        let debt = self.node.own_invoice().and_then(|invoice| invoice.debt);
+        let would_wait = self.books.lowers_due_first
+            && debt.is_some_and(|debt| debt.customer.as_str() != self.application.version.customer);
+        (self.uncounted_change() != 0 || would_wait) && self.books.has_money_back()
     }
 
     /// The shop refunds without asking billingd. It does not do so while billingd lacks a fee, because

@@ -83,6 +83,8 @@ pub struct Books {
     pub given_up: i64,
     /// From release 9, a lower total or a credit note first lowers what is due.
     pub lowers_due_first: bool,
+    /// Such a fall has come while a waiver and goodwill stood.
+    pub has_fall_met_both: bool,
 }
 
 impl Books {
@@ -95,7 +97,10 @@ impl Books {
 
     /// Adds a real entry of which billingd knows nothing yet.
     pub fn add(&mut self, id: &str, kind: Kind, amount: i64, source: Option<&str>) -> &mut Entry {
-        let overpayment = self.held(View::Real) - self.owed(View::Real);
+        let mut overpayment = self.held(View::Real) - self.owed(View::Real);
+        if self.lowers_due_first {
+            overpayment = overpayment.max(0);
+        }
         self.entries.push(Entry {
             id: id.to_owned(),
             kind,
@@ -142,6 +147,13 @@ impl Books {
 
     pub fn note_declared_gift(&mut self, id: &str) {
         self.change(id, |entry| entry.is_declared_gift = true);
+    }
+
+    /// Books all of a refund above `returned` as goodwill, in place of a plain waiver.
+    pub fn book_as_goodwill(&mut self, id: &str, returned: i64) {
+        let before = self.goodwill(View::Real);
+        self.change(id, |entry| entry.overpayment = returned);
+        self.given_up -= self.goodwill(View::Real) - before;
     }
 
     pub fn reverse(&mut self, id: &str) {
@@ -251,6 +263,8 @@ impl Books {
     /// The rest is the reason of a goodwill refund if the shop has meant
     /// that, or if both amounts are the same.
     pub fn note_fall(&mut self, amount: i64, purpose: Purpose) {
+        self.has_fall_met_both |=
+            self.lowers_due_first && self.given_up > 0 && self.goodwill(View::Real) > 0;
         let open = self.owed(View::WithoutSlips) + amount - self.held(View::WithoutSlips);
         let due = if self.lowers_due_first {
             open.clamp(0, amount)

@@ -9,7 +9,7 @@ use billing_core::{
 };
 use billing_explain::choices::{Action, Amount, Condition, Confirmation, Receipt, choices};
 use billing_explain::facts::InvoiceFacts;
-use billing_proto::v1::PersonReason;
+use billing_proto::v1::{ActionKind, PersonReason};
 
 use crate::books::{Kind, LateCancellation, View};
 use crate::judge::{Demand, Verdict};
@@ -261,6 +261,7 @@ impl World {
         decision: Decision,
     ) -> Verdict<Next> {
         let open = self.books.open(View::Real);
+        let known = facts.undoable();
         let result = match action {
             Action::Refund {
                 payment, amount, ..
@@ -298,6 +299,20 @@ impl World {
             }
             other => return Demand::AdviceIsAccepted.fail(format!("no story expects {other:?}")),
         };
+        // A sum that is given up is first the goodwill of the refunds in it.
+        for done in self.node.facts().undoable() {
+            if done.kind == ActionKind::Answer
+                && known.iter().all(|known| known.id != done.id)
+                && matches!(
+                    action,
+                    Action::GiveUp { .. } | Action::ReopenPart { .. } | Action::Reopen { .. }
+                )
+                && let Some(refund) = &done.entry
+            {
+                self.books
+                    .book_as_goodwill(refund.as_str(), done.amount.cast_signed());
+            }
+        }
         accepted(result)
     }
 

@@ -151,7 +151,7 @@ impl World {
         // Reopen and Give up ask about a gift that the shop has told nobody of.
         let goodwill = facts.own_sum().map_or(0, |sum| sum.goodwill_minor);
         let asks_about_gift =
-            facts.cause() == Some(Cause::OpenSum) && goodwill < self.books.goodwill(View::Real);
+            facts.uncollected_minor() > 0 && goodwill < self.books.goodwill(View::Real);
         self.is_listed() && (has_question || has_other_debt || asks_about_gift)
     }
 
@@ -205,8 +205,9 @@ impl World {
             forgone,
             books.billed(View::Real) - owed,
         ));
-        // If the shop has given more away than it has billed, either line may shrink.
-        if owed == books.owed(View::Real) {
+        // If the shop has given more away than it has billed, either line may shrink. So it is after
+        // a fall beside a waiver and a gift, about which billingd asks only if a sum depends on it.
+        if owed == books.owed(View::Real) && !books.has_fall_met_both {
             lines.push(("given up", shown.given_up, books.given_up));
         }
         for (line, shown, real) in lines {

@@ -88,7 +88,7 @@ fn facts_that_give_up(
         let gift = part.min(rest);
         rest -= gift;
         let refund = line.id().clone();
-        let returned = line.amount - gift;
+        let returned = line.amount - line.goodwill() - gift;
         facts.push(FactKind::RefundExplained { refund, returned });
     }
     if rest > 0 {
@@ -170,7 +170,7 @@ pub(crate) fn confirm_own_payment(
     let last_report = last_report_of(invoice, id);
     let only_records = cx.has(Addition::ChargedOnlyRecords);
     let is_deliberate = cx.act.confirmed || cx.act.has_version;
-    match confirmation_of(invoice, account, payment, last_report) {
+    match confirmation_of(cx, invoice, account, payment, last_report) {
         Confirmation::Keep(_) if last_report.is_some() && !is_deliberate => {
             let bound = "set: this payment is confirmed already, and a second confirmation \
                          keeps the money that is too much";
@@ -187,7 +187,7 @@ pub(crate) fn confirm_own_payment(
             );
             return Err(invalid("confirmed", bound));
         }
-        Confirmation::GiveUp(_) if only_records => {}
+
         Confirmation::Keep(kept) => {
             // A hidden part of the waivers would otherwise replace the money that the merchant
             // keeps.
@@ -251,6 +251,7 @@ fn may_keep(account: &Account, payment: &Line) -> u64 {
 /// Decides what an operator's "charged" does for a payment that counts already. It answers the
 /// question about that payment. If the invoice has no question, it decides about the sum.
 fn confirmation_of(
+    cx: &Context,
     invoice: &Invoice,
     account: &Account,
     payment: &Line,
@@ -272,7 +273,9 @@ fn confirmation_of(
         // These have other answers.
         (Some(Question::PaidBeforeCancellation | Question::Short), _) => Confirmation::Nothing,
         (Some(_), _) => Confirmation::EndQuestion,
-        (None, None) if open > 0 => Confirmation::GiveUp(open),
+        (None, None) if open > 0 && !cx.has(Addition::ChargedOnlyRecords) => {
+            Confirmation::GiveUp(open)
+        }
         (None, _) if is_awaited => Confirmation::EndQuestion,
         (None, _) => Confirmation::Nothing,
     }

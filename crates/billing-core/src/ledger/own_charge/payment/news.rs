@@ -225,7 +225,7 @@ fn keep_early_news(
         return Ok(());
     }
     if kept.len() >= EARLY_NEWS_MAX && cx.has(Addition::EarlyFailuresYield) {
-        forget_oldest_failure(invoice);
+        forget_oldest_failure(invoice, &early.news.payment);
     }
     let kept = invoice.extension.early_news.as_deref().unwrap_or_default();
     Bound::ChargesPerInvoice.check(kept.len(), EARLY_NEWS_MAX)?;
@@ -250,7 +250,7 @@ fn keep_early_news(
 }
 
 /// Drops the kept news of the oldest payment that has failed, and has never moved money.
-fn forget_oldest_failure(invoice: &mut InvoiceHandle) {
+fn forget_oldest_failure(invoice: &mut InvoiceHandle, except: &Reference) {
     let kept = invoice.extension.early_news.as_deref().unwrap_or_default();
     let has_only_failed = |payment: &Reference| {
         let statuses = kept.iter().filter(|early| early.news.payment == *payment);
@@ -264,7 +264,9 @@ fn forget_oldest_failure(invoice: &mut InvoiceHandle) {
             })
     };
     let mut payments = kept.iter().map(|early| &early.news.payment);
-    if let Some(failed) = payments.find(|payment| has_only_failed(payment)).cloned()
+    if let Some(failed) = payments
+        .find(|payment| *payment != except && has_only_failed(payment))
+        .cloned()
         && let Some(kept) = &mut invoice.change().extension.early_news
     {
         kept.retain(|early| early.news.payment != failed);

@@ -144,9 +144,12 @@ pub(super) fn hide_other_payers_payment(
     );
     OwnChargeState::OtherDebt {
         why: invalid(field, bound),
-        state: Box::new(OwnChargeState::NeedsPerson {
-            status: invoice.status(),
-        }),
+        state: Box::new(with_total(
+            invoice,
+            OwnChargeState::NeedsPerson {
+                status: invoice.status(),
+            },
+        )),
     }
 }
 

@@ -59,7 +59,11 @@ pub(super) fn refuse_begin(
     use_up_request(cx, begin.request);
     let state = hide_other_payers_payment(cx, invoice, begin, state);
     note_answer_to_begin(cx, invoice, begin, Some(&state));
-    reply_with(invoice, state)
+    match state {
+        // It has the total inside, and a node makes an error only of the outermost state.
+        OwnChargeState::OtherDebt { .. } => Reply::OwnChargeState(Box::new(state)),
+        _ => reply_with(invoice, state),
+    }
 }
 
 pub(super) fn grant_begin(
