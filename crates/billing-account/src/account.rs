@@ -110,7 +110,14 @@ impl Account {
 
         // 3. The questions.
         let mut questions = entry_questions(&reading, &sums, most);
-        if if_gifts.outcome() != sums.outcome() {
+        // A fall may have shrunk a waiver for only one answer, and a later sum would rest on that.
+        let given_up = |sums: &Sums| sums.own.map(|own| own.given_up);
+        let is_waiver_unclear = given_up(if_gifts) != given_up(&sums)
+            && reading
+                .book
+                .refunds()
+                .any(|line| reading.book.is_plain(line.position));
+        if if_gifts.outcome() != sums.outcome() || is_waiver_unclear {
             let unclear = reading
                 .book
                 .refunds()

@@ -6,14 +6,13 @@
 use std::collections::BTreeSet;
 
 use billing_types::ids::WallTime;
-use billing_types::journal::{EntryDate, Fact, Origin};
+use billing_types::journal::{EntryDate, Fact, FactKind, Origin};
 use billing_types::limits::DAY_MS;
 use billing_types::reply::InvoiceStatus;
 
-use crate::account::Account;
 use crate::book::{Book, Line, Returned};
 use crate::older_goodwill;
-use crate::own_sum::{changes, excess_at, missing_at, sums, waived, whole_at};
+use crate::own_sum::{changes, excess_at, missing_at, sums, whole_at};
 use crate::purposes::Purposes;
 
 /// Each later fact can triple the amounts that a refund may have returned.
@@ -64,6 +63,15 @@ fn amounts_between(
     if_gift.0.insert(0, (refund.id().clone(), least));
     let excess = excess_at(book, stored, refund.position - 1);
     let mut amounts = BTreeSet::from([least, most, excess.clamp(least, most)]);
+    // The refund may have returned any excess that the invoice has had, or all falls since.
+    for position in changes(book) {
+        let fall = whole_at(book, refund.position) - whole_at(book, position);
+        let parts = [
+            excess_at(book, stored, position),
+            least + fall.max(0).unsigned_abs(),
+        ];
+        amounts.extend(parts.map(|amount| amount.clamp(least, most)));
+    }
     for position in changes(book) {
         if least < most && amounts.len() < AMOUNTS_MAX && is_later(journal, book, position, refund)
         {
@@ -114,17 +122,27 @@ fn fall_at(book: &Book, position: usize) -> u64 {
         .unsigned_abs()
 }
 
-fn plain_refunds(book: &Book) -> impl Iterator<Item = &Line> {
+pub(crate) fn plain_refunds(book: &Book) -> impl Iterator<Item = &Line> {
     book.refunds().filter(|line| book.is_plain(line.position))
 }
 
 /// Returns the part of a refund that has returned no overpayment, unless a fact says what it was
 /// for. A person who reopens the invoice says that it is owed.
-fn unexplained(journal: &[Fact], book: &Book, stored: &Returned, refund: &Line) -> u64 {
+pub(crate) fn unexplained(journal: &[Fact], book: &Book, stored: &Returned, refund: &Line) -> u64 {
     let is_owed = book.reopened_at.iter().any(|position| {
         *position > refund.sum_changed_at && journal[*position].status != InvoiceStatus::Review
     });
-    if refund.answer().is_some() || is_owed {
+    // An answer has named what the refund returned by the entries of that time.
+    let takes_back = |fact: &Fact| {
+        use FactKind::{Corrected, Retracted, Split, Struck, Undone};
+        matches!(
+            fact.kind,
+            Struck { .. } | Retracted { .. } | Undone { .. } | Corrected { .. } | Split { .. }
+        )
+    };
+    let is_answered =
+        refund.answer().is_some() && !journal[refund.explained_at..].iter().any(takes_back);
+    if is_answered || is_owed {
         return 0;
     }
     // The refund's news may be late, so it cannot have returned an excess from after its date.
@@ -137,6 +155,13 @@ fn unexplained(journal: &[Fact], book: &Book, stored: &Returned, refund: &Line) 
         .sum();
     let unseen = later_excess + missing_at(book, refund.position);
     let excess = excess_at(book, stored, refund.position - 1).saturating_sub(unseen);
+    // News without a date may be older than the excess, unless it has just the advised amount.
+    let is_undated = refund.origin != Origin::Operator && book.has_assumed_date(journal, refund);
+    let excess = if is_undated && excess != refund.amount {
+        0
+    } else {
+        excess
+    };
     refund.amount.saturating_sub(excess + refund.goodwill())
 }
 
@@ -177,43 +202,6 @@ impl Line {
         let answered = self
             .answer()
             .map(|returned| self.amount.saturating_sub(returned));
-        answered.unwrap_or(self.sure_gift.min(self.amount))
-    }
-}
-
-impl Account {
-    /// Whether a refund can only be goodwill: one payment has paid the invoice, which was never
-    /// overpaid or lowered.
-    pub fn is_plainly_paid(&self) -> bool {
-        let book = &self.book;
-        let mut receipts = book.lines.iter().filter(|line| line.kind().is_money_in());
-        let (Some(payment), None) = (receipts.next(), receipts.next()) else {
-            return false;
-        };
-        let was_lowered = book
-            .statements
-            .windows(2)
-            .any(|pair| pair[1].amount < pair[0].amount)
-            || book.lines.iter().any(Line::is_credit_note)
-            || book.cancellation.is_some()
-            || !book.waivers.is_empty();
-        self.is_paid()
-            && self.questions.is_empty()
-            && payment.amount.cast_signed() <= whole_at(book, payment.position)
-            && !was_lowered
-    }
-
-    /// Returns each refund of which a part is unexplained, with that part.
-    pub fn unexplained_refunds(&self, journal: &[Fact]) -> Vec<(&Line, u64)> {
-        let returned = &self.purposes.most;
-        plain_refunds(&self.book)
-            .map(|refund| (refund, unexplained(journal, &self.book, returned, refund)))
-            .filter(|(_, part)| *part > 0)
-            .collect()
-    }
-
-    /// Returns what the waivers give up. The sum's line is lower if that much cannot be refunded.
-    pub fn waived(&self) -> i64 {
-        waived(&self.book, &self.purposes.most)
+        answered.unwrap_or(0).max(self.sure_gift.min(self.amount))
     }
 }

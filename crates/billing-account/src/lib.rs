@@ -16,6 +16,7 @@ mod purposes;
 mod refunds;
 mod sums;
 mod views;
+mod waivers;
 
 pub use account::{Account, Question};
 pub use book::{Book, Line, Returned, standing_facts};

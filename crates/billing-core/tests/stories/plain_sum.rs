@@ -115,15 +115,15 @@ fn an_unexplained_refund_stops_the_charges_of_an_open_invoice() {
 }
 
 #[test]
-fn a_cancellation_leaves_an_unexplained_refund_to_a_person() {
+fn the_refund_of_a_part_payment_stops_the_charges_until_a_person_answers() {
     check_permitted(
         "from release 9
          0s  ana finishes inv/1 declined wait 1s token 1 => not before 1000 ms; total 49
          1d  ana changes inv transfer T1 of 30           => not before 0 ms; 19 due
          2d  clerk records refund F1 of 20 from T1 on inv => REVIEW
              alarm: inv T1: charged with another sum than invoiced
-         3d  ana changes inv cancel                      => cancelled; 0 due
-         3d  sum of inv                                  => invoice_changed, open 20, given up 19",
+         3d  ana asks inv of 49 charging 39 version 1    => needs a person: REVIEW; total 49
+         3d  step of inv                                 => ExplainRefund 20, F1",
     );
 }
 

@@ -83,8 +83,6 @@ pub struct Books {
     pub given_up: i64,
     /// From release 9, a lower total or a credit note first lowers what is due.
     pub lowers_due_first: bool,
-    /// Such a fall has come while a waiver and goodwill stood.
-    pub has_fall_met_both: bool,
 }
 
 impl Books {
@@ -263,8 +261,6 @@ impl Books {
     /// The rest is the reason of a goodwill refund if the shop has meant
     /// that, or if both amounts are the same.
     pub fn note_fall(&mut self, amount: i64, purpose: Purpose) {
-        self.has_fall_met_both |=
-            self.lowers_due_first && self.given_up > 0 && self.goodwill(View::Real) > 0;
         let open = self.owed(View::WithoutSlips) + amount - self.held(View::WithoutSlips);
         let due = if self.lowers_due_first {
             open.clamp(0, amount)

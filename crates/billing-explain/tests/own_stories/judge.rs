@@ -205,9 +205,8 @@ impl World {
             forgone,
             books.billed(View::Real) - owed,
         ));
-        // If the shop has given more away than it has billed, either line may shrink. So it is after
-        // a fall beside a waiver and a gift, about which billingd asks only if a sum depends on it.
-        if owed == books.owed(View::Real) && !books.has_fall_met_both {
+        // If the shop has given more away than it has billed, either line may shrink.
+        if owed == books.owed(View::Real) {
             lines.push(("given up", shown.given_up, books.given_up));
         }
         for (line, shown, real) in lines {

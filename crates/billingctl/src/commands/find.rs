@@ -136,6 +136,13 @@ fn has_all_words(row: &InvoiceRow, search: &NameSearch) -> bool {
     ids.extend(state.payment_ids());
     ids.extend(state.entries.iter().map(|entry| entry.id.as_str()));
     ids.extend(state.struck_payments.iter().map(|id| id.as_str()));
+    ids.extend(
+        state
+            .message()
+            .failed_payment_ids
+            .iter()
+            .map(String::as_str),
+    );
     let cells = row.cells();
     let mut whole_words: Vec<_> = cells
         .iter()

@@ -3,9 +3,8 @@
 
 use billing_account::{Account, Line};
 use billing_leases::Attempt;
-use billing_types::{Addition, AmountMinor, EntryKind, FactKind, Origin, Reference};
+use billing_types::{Addition, AmountMinor, EntryKind, FactKind, Origin, Reference, rule};
 
-use super::returns::await_retry;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Whether an operator who keeps a part payment of a cancelled invoice leaves the rest cancelled.
@@ -155,4 +154,11 @@ fn has_changed_debt(invoice: &Invoice) -> bool {
     let stated = invoice.stated_amount().map(AmountMinor::get);
     invoice.stated().is_some_and(|stated| stated.revision > 1)
         || stated.is_some_and(|amount| amount != invoice.balance().owed)
+}
+
+/// Lets no attempt begin before a retry, because a bank has returned money.
+pub(crate) fn await_retry(invoice: &mut InvoiceHandle) {
+    if rule!(ReturnWaitsForRetry) {
+        invoice.change().extension.awaits_retry = Some(());
+    }
 }

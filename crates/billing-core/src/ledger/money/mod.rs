@@ -44,7 +44,7 @@ mod unchecked;
 mod undo;
 mod waivers;
 
-pub(super) use additions::{takes_totals, waits_for_any_excess};
+pub(super) use additions::{await_retry, takes_totals, waits_for_any_excess};
 pub(super) use after_attempt::{
     after_attempt, forget_amount_refusals, needs_operator_to_restart, reopen_contradicted_attempt,
 };
@@ -83,8 +83,8 @@ pub(super) use one_sum::is_read_alike;
 pub(super) use payers::{count_payment, has_payer, is_new_of_other_customer, paid_by};
 pub(super) use requeue::{audit_rise, requeue_invoice, retry_invoice};
 pub(super) use returns::{
-    await_retry, can_only_be_goodwill, count_again, dispute_stage, payment_of, record_return,
-    reverse_entry, verify_entry,
+    can_only_be_goodwill, count_again, dispute_stage, payment_of, record_return, reverse_entry,
+    verify_entry,
 };
 pub(super) use second_ids::{asks_about_second_id, derived_id};
 pub(super) use status::{MoneyChangeCause, decide_by_balance, needs_review, review_reason};

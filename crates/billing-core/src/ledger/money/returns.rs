@@ -4,7 +4,7 @@ use billing_account::{Account, Line};
 use billing_types::{
     AmountMinor, AuditEvent, Detail, DisputeStage, Doubt, EntryKind, Evidence, Fact, FactKind,
     InvoiceStatus, Money, Origin, PaymentNews, Posting, RecordEntry, Reference, Rejection, Reply,
-    ReportOnPayment, VoidReason, invalid, rule,
+    ReportOnPayment, VoidReason, invalid,
 };
 
 use super::additions::{await_retry_after_typed, note_failed_refund};
@@ -286,12 +286,5 @@ pub(crate) fn payment_of<'a>(
             Err(invalid("payment_id", "that of a recorded payment"))
         }
         payment => Ok(payment),
-    }
-}
-
-/// Lets no attempt begin before a retry, because a bank has returned money.
-pub(crate) fn await_retry(invoice: &mut InvoiceHandle) {
-    if rule!(ReturnWaitsForRetry) {
-        invoice.change().extension.awaits_retry = Some(());
     }
 }
