@@ -110,49 +110,6 @@ fn outdated_state(cx: &Context, invoice: &Invoice, version: u64) -> OwnChargeSta
     }
 }
 
-/// Replaces "paid" with a refusal, if the Begin names another customer or currency than the one
-/// that has paid. A person may have accepted that payment for the highest version's payer.
-pub(super) fn hide_other_payers_payment(
-    cx: &Context,
-    invoice: &Invoice,
-    begin: &Begin<'_>,
-    state: OwnChargeState,
-) -> OwnChargeState {
-    if !matches!(state, OwnChargeState::Paid { .. }) || !cx.has(Addition::OtherPayersRefused) {
-        return state;
-    }
-    let is_callers = |debt: &OwnDebt| {
-        debt.customer == begin.debt.customer && debt.currency == begin.debt.currency
-    };
-    let accepted = invoice
-        .next_debt()
-        .filter(|_| invoice.is_version_accepted());
-    let Some(paid) = invoice
-        .debt()
-        .filter(|paid| !is_callers(paid) && !accepted.is_some_and(is_callers))
-    else {
-        return state;
-    };
-    let (field, payer) = if paid.currency == begin.debt.currency {
-        ("customer_id", paid.customer.to_string())
-    } else {
-        ("currency", paid.currency.to_string())
-    };
-    let bound = format!(
-        "{payer}, as recorded for invoice {}. Its payment is not for this debt. Another debt needs an id of its own",
-        invoice.id
-    );
-    OwnChargeState::OtherDebt {
-        why: invalid(field, bound),
-        state: Box::new(with_total(
-            invoice,
-            OwnChargeState::NeedsPerson {
-                status: invoice.status(),
-            },
-        )),
-    }
-}
-
 /// Returns the refusal of a Begin whose debt differs from `expected`, with the way to correct it.
 /// It has the invoice's state, so that the error hides no payment and no key.
 fn other_debt_state(

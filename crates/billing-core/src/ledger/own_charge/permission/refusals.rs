@@ -3,14 +3,14 @@
 
 use billing_types::own_charge::{BeginRefusal, RefusedBegins};
 use billing_types::{
-    Addition, OwnChargeState, OwnLease, OwnPermission, Rejection, Reply, RequestId, invalid, rule,
+    Addition, OwnChargeState, OwnDebt, OwnLease, OwnPermission, Rejection, Reply, RequestId,
+    invalid, rule,
 };
 
-use super::debt::hide_other_payers_payment;
 use super::request::Begin;
 use crate::ledger::collection::standing_refusals;
-use crate::ledger::own_charge::invoice::versions::reply_with;
-use crate::ledger::record::{Context, InvoiceHandle};
+use crate::ledger::own_charge::invoice::versions::{reply_with, with_total};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// An invoice keeps the time of its last call to within this, so that polling changes no record.
 const CALL_PRECISION_MS: u64 = 3_600_000;
@@ -63,6 +63,49 @@ pub(super) fn refuse_begin(
         // It has the total inside, and a node makes an error only of the outermost state.
         OwnChargeState::OtherDebt { .. } => Reply::OwnChargeState(Box::new(state)),
         _ => reply_with(invoice, state),
+    }
+}
+
+/// Replaces "paid" with a refusal, if the Begin names another customer or currency than the one
+/// that has paid. A person may have accepted that payment for the highest version's payer.
+fn hide_other_payers_payment(
+    cx: &Context,
+    invoice: &Invoice,
+    begin: &Begin<'_>,
+    state: OwnChargeState,
+) -> OwnChargeState {
+    if !matches!(state, OwnChargeState::Paid { .. }) || !cx.has(Addition::OtherPayersRefused) {
+        return state;
+    }
+    let is_callers = |debt: &OwnDebt| {
+        debt.customer == begin.debt.customer && debt.currency == begin.debt.currency
+    };
+    let accepted = invoice
+        .next_debt()
+        .filter(|_| invoice.is_version_accepted());
+    let Some(paid) = invoice
+        .debt()
+        .filter(|paid| !is_callers(paid) && !accepted.is_some_and(is_callers))
+    else {
+        return state;
+    };
+    let (field, payer) = if paid.currency == begin.debt.currency {
+        ("customer_id", paid.customer.to_string())
+    } else {
+        ("currency", paid.currency.to_string())
+    };
+    let bound = format!(
+        "{payer}, as recorded for invoice {}. Its payment is not for this debt. Another debt needs an id of its own",
+        invoice.id
+    );
+    OwnChargeState::OtherDebt {
+        why: invalid(field, bound),
+        state: Box::new(with_total(
+            invoice,
+            OwnChargeState::NeedsPerson {
+                status: invoice.status(),
+            },
+        )),
     }
 }
 

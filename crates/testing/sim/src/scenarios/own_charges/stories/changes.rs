@@ -109,7 +109,8 @@ async fn after_a_return_the_newest_total_is_charged(stage: &Stage) -> Result<()>
 /// The person may have billed the fee under another id.
 async fn a_fee_that_is_given_up_is_not_due_after_a_return(stage: &Stage) -> Result<()> {
     a_fee_during_a_good_debit_is_listed(stage).await?;
-    stage.confirm_first_payment().await?;
+    let waiver = v1::GiveUpAction::new(&stage.invoice, 5);
+    stage.act(Action::GiveUp(waiver)).await?;
     stage.expect(InvoiceStatus::Paid, None).await?;
     stage.announce(Returned).await?;
     stage.retry("new-card").await?;

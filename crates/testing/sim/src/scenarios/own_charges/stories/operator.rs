@@ -31,7 +31,7 @@ pub const STORIES: &[StoryWithEnding] = &[
     ending!(a_pause_of_one_provider_stops_only_its_charges, Paid, charged: 80),
     ending!(a_cancellation_holds_until_a_requeue, Paid, charged: 80),
     ending!(an_operator_corrects_a_total_without_versions, Paid, charged: 85),
-    ending!(a_refund_of_a_payment_with_two_entries_is_goodwill, Paid, charged: 70),
+    ending!(a_refund_of_a_payment_with_two_entries_is_listed, Paid, charged: 70),
     ending!(a_refund_before_a_lower_total_is_explained, Paid, charged: 70),
 ];
 
@@ -313,7 +313,7 @@ async fn an_operator_corrects_a_total_without_versions(stage: &Stage) -> Result<
 }
 
 /// The holder has not learned the payment's id, so the refund's webhook brings a second entry.
-async fn a_refund_of_a_payment_with_two_entries_is_goodwill(stage: &Stage) -> Result<()> {
+async fn a_refund_of_a_payment_with_two_entries_is_listed(stage: &Stage) -> Result<()> {
     let id = &stage.invoice;
     let send = async |permission| {
         stage.execute(PLAIN.request(&permission), Succeeded);
@@ -329,7 +329,11 @@ async fn a_refund_of_a_payment_with_two_entries_is_goodwill(stage: &Stage) -> Re
     client
         .strike_payment(id, &payment.request.key, EVIDENCE)
         .await?;
-    Ok(())
+    stage
+        .expect(InvoiceStatus::Paid, Some(PersonReason::InvoiceChanged))
+        .await?;
+    let goodwill = v1::GiveUpAction::new(id, 10);
+    stage.act(Action::GiveUp(goodwill)).await
 }
 
 /// The refund of 10 has returned the discount of 5, and the rest is goodwill.
