@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use billing_client::v1::act_request::Action;
-use billing_client::v1::resolve_charge_request::{Charged, NotCharged, Word};
+use billing_client::v1::resolve_charge_request::{NotCharged, Word};
 use billing_client::v1::{self, ChargeReason, InvoiceStatus, PersonReason};
 use billing_client::{
     ChargeOutcome, Client, LookUp, LookUpOutcome, OwnCharge, PaymentNews, Permission,
@@ -233,17 +233,6 @@ impl Stage {
         request.confirmed = true;
         self.client.act(request).await?;
         Ok(())
-    }
-
-    /// Says as an operator that the first payment has paid the invoice.
-    pub async fn confirm_first_payment(&self) -> Result<()> {
-        let payment = self.first_payment()?;
-        let charged = Charged {
-            reference: payment.id,
-            ..Charged::default()
-        };
-        self.resolve(&payment.request.key, Word::Charged(charged))
-            .await
     }
 
     /// Says as an operator that the attempt has made no payment.
