@@ -261,7 +261,10 @@ export interface LookUp {
   readonly key: string;
   /** Only with `sendsReference`. */
   readonly reference: string;
-  /** The id of the pending payment. `undefined`: the outcome is unknown. */
+  /**
+   * The id of the pending payment, or its hash if it has over 128 bytes or a control character.
+   * `undefined`: the outcome is unknown.
+   */
   readonly paymentId: string | undefined;
 }
 
@@ -351,14 +354,29 @@ export interface Returned {
 }
 
 /** You have given money back. It returns an overpayment, is goodwill, or needs a person. */
-export function Refunded(paymentId: Id, back: Pick<Refunded, "refundId" | "amountMinor">): Refunded;
+export function Refunded(
+  paymentId: Id,
+  back: Pick<Refunded, "refundId" | "amountMinor" | "purpose">,
+): Refunded;
 export interface Refunded {
   readonly kind: "refunded";
   readonly paymentId: Id;
   /** The provider's id of the refund. If it is the payment's, a person is asked. */
   readonly refundId: Id;
   readonly amountMinor: Amount;
+  /**
+   * Default: it is goodwill if the invoice has one payment, and was never overpaid or lowered.
+   * Otherwise it returns an overpayment, and a person decides about any rest. In a look-up's
+   * answer, the purpose is ignored.
+   */
+  readonly purpose?: RefundPurpose | undefined;
 }
+
+/**
+ * What a refund was for. `"goodwill"`: you give all of it up. `"overpayment"`: it returns money
+ * that is too much, or will be once you have lowered the invoice.
+ */
+export type RefundPurpose = "goodwill" | "overpayment";
 
 /**
  * A return or a refund is undone: the dispute is won, or the refund has failed. Report both with

@@ -25,7 +25,7 @@ from ._events import EventEntry, EventInvoice, EventPage, InvoiceEvent
 from ._invoices import OwnInvoice
 from ._lease import Lease, OpenAttempt
 from ._look_up import LookUp, LookUpOutcome, NoPayment
-from ._news import Failed, PaymentNews, PaymentStatus, Refunded, Returned, Reversed
+from ._news import Failed, PaymentNews, PaymentStatus, Refunded, RefundPurpose, Returned, Reversed
 from ._outcomes import (
     Charged,
     ChargeReason,
@@ -71,6 +71,7 @@ __all__ = [
     "PaymentStatus",
     "Pending",
     "Permission",
+    "RefundPurpose",
     "Refunded",
     "Refused",
     "Returned",

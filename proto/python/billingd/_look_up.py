@@ -41,7 +41,8 @@ class LookUp:
     _name: str
     _is_reference: bool
     payment_id: str | None
-    """The provider's id of the pending payment. `None`: the outcome is unknown."""
+    """The provider's id of the pending payment, or its hash if it has over 128 bytes or a control
+    character. `None`: the outcome is unknown."""
 
     @property
     def key(self) -> str:

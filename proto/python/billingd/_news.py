@@ -2,12 +2,14 @@
 
 from dataclasses import KW_ONLY, dataclass
 from datetime import UTC, datetime, timedelta
-from typing import Any
+from typing import Any, Literal
 
 from ._outcomes import Charged, Declined, Pending, checked_amount, wait_ms, wire_text
 from ._values import checked_flag, checked_id
 
 _EPOCH = datetime.fromtimestamp(0, UTC)
+
+RefundPurpose = Literal["goodwill", "overpayment"]
 
 
 @dataclass(frozen=True)
@@ -50,6 +52,14 @@ class Refunded:
     """The provider's id of the refund. If it is the payment's, a person is asked."""
     amount_minor: int
     """What has gone back."""
+    purpose: RefundPurpose | None = None
+    """`"goodwill"`: you give all of it up. `"overpayment"`: it returns money that is too much, or
+    will be once you have lowered the invoice. `None`: it is goodwill if the invoice has one
+    payment, and was never overpaid or lowered. Otherwise it returns an overpayment, and a person
+    decides about any rest. In a look-up's answer, the purpose is ignored."""
+
+    def __post_init__(self) -> None:
+        _purpose_to_wire(self.purpose)  # Raises for a wrong one, where the application has made it.
 
 
 @dataclass(frozen=True)
@@ -127,12 +137,27 @@ def _status_to_wire(news: object) -> dict[str, object]:
         case Returned():
             return {"returned": money_back_to_wire(news)}
         case Refunded():
-            return {"refunded": money_back_to_wire(news)}
+            return {"refunded": money_back_to_wire(news), "purpose": _purpose_to_wire(news.purpose)}
         case Reversed():
             return {"reversed": {"id": required_id("reversed_id", news.reversed_id)}}
         case _:
             kinds = "Charged, Pending, Failed, Returned, Refunded or Reversed"
             raise TypeError(f"news must be {kinds}, and not {type(news).__name__}")
+
+
+def _purpose_to_wire(purpose: object) -> str:
+    rule = 'purpose must be "goodwill", "overpayment" or None'
+    match purpose:
+        case None:
+            return "REFUND_PURPOSE_UNSPECIFIED"
+        case "goodwill":
+            return "REFUND_PURPOSE_GOODWILL"
+        case "overpayment":
+            return "REFUND_PURPOSE_OVERPAYMENT"
+        case str():
+            raise ValueError(rule)
+        case _:
+            raise TypeError(f"{rule}, and not {type(purpose).__name__}")
 
 
 def money_back_to_wire(back: Returned | Refunded) -> dict[str, object]:

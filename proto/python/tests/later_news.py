@@ -10,7 +10,7 @@ from typing import Any
 import billingd
 from billingd import Charged, ChargeReason, Failed, Pending, Refunded, Returned, Reversed, Unknown
 from charging import DEBT, Charging, is_listed, returning, state_of
-from support import PATIENCE, manuals_call, wait_until
+from support import PATIENCE, billingctl, manuals_call, wait_until
 
 
 class LaterNews(Charging):
@@ -79,7 +79,81 @@ class Reversals(LaterNews):
         self.assertTrue(is_listed(self.name))
 
 
+class Purposes(LaterNews):
+    def refund(self, purpose: billingd.RefundPurpose | None) -> Refunded:
+        return Refunded(self.payment, refund_id="re_1", amount_minor=900, purpose=purpose)
+
+    def pay_lowered_invoice(self) -> None:
+        self.client.record_own_credit_note(self.name, id="note", amount_minor=500, currency="EUR")
+        send = returning(Charged(self.payment))
+        wait_until(lambda: self.charge(send, amount_minor=4400).is_paid)
+
+    def test_a_refund_of_an_overpayment_waits_for_the_lower_total(self) -> None:
+        self.pay()
+        self.report(self.refund("overpayment"), 0)
+        self.assertTrue(is_listed(self.name))
+        self.assertTrue(self.charge(total_minor=4000, version=2).is_paid)
+        self.assertFalse(is_listed(self.name))
+
+    def test_goodwill_on_a_lowered_invoice_needs_no_person(self) -> None:
+        self.pay_lowered_invoice()
+        self.report(self.refund("goodwill"), 0)
+        self.assertFalse(is_listed(self.name))
+
+    def test_a_refund_without_a_purpose_on_a_lowered_invoice_is_listed(self) -> None:
+        self.pay_lowered_invoice()
+        self.report(self.refund(None), 0)
+        self.assertTrue(is_listed(self.name))
+
+    def test_the_purpose_in_a_look_ups_answer_is_ignored(self) -> None:
+        self.lose_outcome(in_flight=60)
+        result = self.charge(look_up=returning(self.refund("overpayment")), in_flight=60)
+        self.assertEqual((result.is_paid, result.needs_person), (True, False))
+
+    def test_a_wrong_purpose_raises_where_it_is_given(self) -> None:
+        wrong: list[tuple[Any, type[Exception]]] = [("gift", ValueError), (1, TypeError)]
+        for purpose, error in wrong:
+            self.assertRaisesRegex(error, '"goodwill", "overpayment" or None', self.refund, purpose)
+
+
+class Ids(LaterNews):
+    def test_each_id_from_send_names_the_same_payment_in_news_and_in_a_look_up(self) -> None:
+        ids: list[Any] = [0, 4711.0, 2**70, uuid.uuid4(), b"bytes"]
+        ids += ["x" * 200, "x" * 300_000, "a\nb", "half \ud800"]
+        for number, payment_id in enumerate(ids):
+            with self.subTest(number):
+                self.name = f"odd-id-{number}"
+                self.charge(returning(Pending(payment_id)))
+                result = self.charge(look_up=returning(Charged(payment_id)), in_flight=60)
+                self.assertTrue(result.is_paid)
+                self.report(Charged(payment_id), 0)
+                self.report(Refunded(payment_id, refund_id=f"re{payment_id}", amount_minor=900), 0)
+                invoice = self.client.get_own_invoice(self.name)
+                sums = invoice.paid_minor, invoice.refunded_minor, invoice.needs_person
+                self.assertEqual(sums, (4900, 900, False))
+
+    def test_a_possible_second_id_shows_no_sum_to_refund_until_it_stands(self) -> None:
+        self.pay()
+        second = f"second-{self.name}"
+        self.report(Charged(second, amount_minor=4900), 0)
+        invoice = self.client.get_own_invoice(self.name)
+        self.assertEqual((invoice.to_refund_minor, invoice.needs_person), (0, True))
+        billingctl("invoice", "answer", self.name, "--stands", second)
+        self.assertEqual(self.client.get_own_invoice(self.name).to_refund_minor, 4900)
+
+    def test_news_with_the_payment_of_another_invoice_lists_both(self) -> None:
+        self.pay()
+        first, self.name = self.name, f"other-{self.name}"
+        wait_until(lambda: self.charge().is_paid)
+        self.report(Refunded(self.payment, refund_id="re_1", amount_minor=900), 0)
+        self.assertTrue(is_listed(first) and is_listed(self.name))
+
+
 class KeptNews(LaterNews):
+    def test_a_return_before_the_first_charge_is_listed(self) -> None:
+        self.report(self.chargeback, 1)
+        self.assertTrue(is_listed(self.name))
+
     def test_a_debit_from_the_checkout_stops_the_first_charge(self) -> None:
         self.report(Pending(self.payment), 2)
         self.assertIs(self.charge().state.reason, ChargeReason.PENDING)

@@ -126,6 +126,11 @@ class Invoice:
             ).state
         except ConnectionError:
             return None
+        except billingd.Refused as refused:
+            # An outdated instance is refused once the corrected customer has paid.
+            if row.customer_id == self.row.customer_id or "customer_id" not in str(refused):
+                raise
+            return None
 
     def collect(self, expected: ChargeReason) -> None:
         """Repeats the job until the invoice rests with this reason."""

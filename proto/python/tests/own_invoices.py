@@ -20,7 +20,7 @@ from charging import (
     returning,
     wait_until_free,
 )
-from support import confirm
+from support import billingctl
 
 DECLINED_FOR_GOOD = returning(billingd.Declined("customer_not_found", never=True))
 
@@ -69,6 +69,12 @@ class Versions(Charging):
         invoice = self.client.retry_own_invoice(self.name, retry_id=uuid.uuid4())  # type: ignore[arg-type]
         self.assertEqual((invoice.customer_id, invoice.currency), ("912", "USD"))
         self.assertTrue(self.charge(customer_id=912, currency="USD", version=2).is_paid)
+
+    def test_a_paid_invoice_refuses_another_customer_or_currency(self) -> None:
+        self.charge(version=1)
+        self.assertRaises(billingd.Refused, self.charge, customer_id="cus_other", version=1)
+        self.assertRaises(billingd.Refused, self.charge, currency="USD")
+        self.assertEqual(self.amounts(), [4900])
 
     def test_the_error_for_another_total_has_the_key_and_then_the_payment(self) -> None:
         key = self.charge(self.charges_and_times_out).state.key
@@ -180,7 +186,8 @@ class Instalments(Charging):
         self.credit_the_rest()
         self.client.report_payment(self.name, billingd.Charged(self.name))
         self.assertTrue(is_listed(self.name))
-        confirm("charge", "resolve", self.name, "--charged", self.name, "--evidence=owed")
+        billingctl("invoice", "answer", self.name, "--keep", self.name, "49.00")
+        self.assertFalse(is_listed(self.name))
         self.assertFalse(self.may_split())
 
     def test_a_payment_whose_reply_was_lost_stops_the_split(self) -> None:

@@ -19,14 +19,6 @@ def billingctl(*arguments: str) -> str:
     return subprocess.check_output([os.environ["BILLINGCTL"], *arguments], text=True)
 
 
-def confirm(*arguments: str) -> None:
-    """Runs billingctl in a terminal, and answers its question with yes."""
-    keyboard, terminal = os.openpty()
-    with open(keyboard, "wb", buffering=0) as keys, open(terminal, "rb") as stdin:
-        keys.write(b"y\n")
-        subprocess.check_output([os.environ["BILLINGCTL"], *arguments], stdin=stdin)
-
-
 def force_release(invoice_id: str) -> None:
     billingctl("lease", "force-release", invoice_id, "--reason=test")
 

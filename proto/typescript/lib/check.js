@@ -96,11 +96,29 @@ function id(name, value) {
 }
 
 /**
- * A provider's id or code, or a detail. The buffer replaces half a surrogate pair.
+ * A provider's code, or a detail. The buffer replaces half a surrogate pair.
  * @type {Check<string>}
  */
 function shortText(name, value) {
   return Buffer.from(id(name, value).slice(0, TEXT_LENGTH_MAX)).toString();
+}
+
+/**
+ * The id of a payment, a return or a refund. Half a surrogate pair becomes its escape, because a
+ * node takes an id with a replacement character for none, and then refuses news about it.
+ * @type {Check<string>}
+ */
+function providersId(name, value) {
+  const shortened = id(name, value).slice(0, TEXT_LENGTH_MAX);
+  return shortened.replace(/\p{Cs}/gu, (half) => `\\u${half.charCodeAt(0).toString(16)}`);
+}
+
+/** @type {Check<string>} */
+function refundPurpose(name, value) {
+  if (value === "goodwill" || value === "overpayment") return value;
+  const rule = '"goodwill" or "overpayment"';
+  if (typeof value !== "string") throw wrongType(name, rule, value);
+  throw new RangeError(`${name} must be ${rule}`);
 }
 
 /**
@@ -188,6 +206,8 @@ module.exports = {
   optional,
   options,
   provider,
+  providersId,
+  refundPurpose,
   shortText,
   signal,
   text,

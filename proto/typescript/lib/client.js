@@ -173,7 +173,7 @@ class Client {
     const fields = {
       key: check.text("key", key),
       outcome: "charged",
-      payment_id: check.shortText("paymentId", paymentId),
+      payment_id: check.providersId("paymentId", paymentId),
       amount_minor: amountMinor,
     };
     return stateOf((await this.#call("charges/finish", fields, signal)).state);

@@ -9,14 +9,15 @@ const { Declined, Unknown } = require("./outcomes.js");
 /** @typedef {(message: string) => void} Warn */
 /** @typedef {{ outcome: api.Outcome, fields: Record<string, unknown> }} Report */
 
-const id = check.shortText;
+const id = check.providersId;
 const text = check.optional(check.shortText);
 const wait = check.optional(check.waitMs);
+const purpose = check.optional(check.refundPurpose);
 const retry = { retryInMs: wait, never: check.optional(check.flag) };
 
 /** The fields of each kind. */
 const FIELDS = {
-  charged: { paymentId: text, amountMinor: check.optional(check.amount) },
+  charged: { paymentId: check.optional(id), amountMinor: check.optional(check.amount) },
   pending: { paymentId: id, expectedInMs: wait },
   declined: { code: text, ...retry },
   not_sent: { detail: text, retryInMs: wait },
@@ -24,7 +25,7 @@ const FIELDS = {
   failed: { paymentId: id, code: text, ...retry },
   no_payment: {},
   returned: { paymentId: id, returnId: id, amountMinor: check.amount },
-  refunded: { paymentId: id, refundId: id, amountMinor: check.amount },
+  refunded: { paymentId: id, refundId: id, amountMinor: check.amount, purpose },
   reversed: { paymentId: id, reversedId: id },
 };
 
@@ -110,7 +111,9 @@ function reportOf(outcome, askedMinor, warn) {
 function answerFields(found, askedMinor, warn) {
   if (hasKind(found, "failed", "returned", "refunded", "no_payment")) {
     const { kind, ...fields } = found;
-    return { answer: kind, ...renamed(check.options(fields, FIELDS[kind])) };
+    const answer = renamed(check.options(fields, FIELDS[kind]));
+    delete answer.purpose; // Only news has one.
+    return { answer: kind, ...answer };
   }
   if (hasKind(found, "charged", "pending")) {
     const { outcome, fields } = reportOf(found, askedMinor, warn);

@@ -6,7 +6,7 @@ import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { Charged, Failed, Pending, Refunded, Returned, Reversed } from "billingd";
 import { startNode } from "billingd/testing";
-import { billingctl, connect, DEBT, until } from "./support.mjs";
+import { billingctl, connect, DEBT, until, wrong } from "./support.mjs";
 
 const node = await startNode();
 const client = connect(node.endpoint);
@@ -125,6 +125,63 @@ test("a failed refund lists its invoice", async () => {
   await story.assertEnd(TOTAL - 900, false);
   await story.event(Reversed(story.paymentId, 7n), 900)();
   await story.assertEnd(TOTAL, true);
+});
+
+test("a refund of an overpayment waits for the lower total", async () => {
+  const story = new Story();
+  await story.charge();
+  const back = { refundId: "re_1", amountMinor: 900 };
+  await story.event(Refunded(story.paymentId, { ...back, purpose: "overpayment" }), -900)();
+  await story.assertEnd(TOTAL - 900, true);
+  await story.charge({ totalMinor: TOTAL - 900, version: 2 });
+  await story.assertEnd(TOTAL - 900, false);
+});
+
+for (const purpose of /** @type {const} */ (["goodwill", undefined])) {
+  test(`a refund on a lowered invoice needs a purpose, and has ${purpose ?? "none"}`, async () => {
+    const story = new Story();
+    await client.recordOwnCreditNote(story.id, { id: story.id, amountMinor: 500, currency: "EUR" });
+    await story.charge({ amountMinor: TOTAL - 500 });
+    const refund = Refunded(story.paymentId, { refundId: "re_1", amountMinor: 900, purpose });
+    await story.event(refund, -900)();
+    await story.assertEnd(TOTAL - 1400, purpose === undefined);
+  });
+}
+
+test("a wrong purpose is refused before the call", async () => {
+  const story = new Story();
+  for (const purpose of ["gift", "", true]) {
+    const back = { refundId: "re_1", amountMinor: 900, purpose: wrong(purpose) };
+    await assert.rejects(client.reportPayment(story.id, Refunded(story.paymentId, back)), {
+      name: typeof purpose === "string" ? "RangeError" : "TypeError",
+      message: /purpose must be "goodwill" or "overpayment"/,
+    });
+  }
+});
+
+test("the purpose in a look-up's answer is ignored", async () => {
+  const story = new Story();
+  await story.loseReply(TOTAL - 900);
+  const lookUp = () =>
+    Refunded(story.paymentId, { refundId: "re_1", amountMinor: 900, purpose: "overpayment" });
+  assert((await story.charge({ lookUp, inFlightMs: 1000 })).isPaid);
+  await story.assertEnd(TOTAL - 900, false);
+});
+
+test("each id from send names the same payment in news and in a look-up", async () => {
+  const pairAtTheCut = `${"y".repeat(1023)}\u{1f600}`;
+  const texts = ["x".repeat(200), "x".repeat(300_000), "a\nb", "half \ud800", pairAtTheCut];
+  for (const paymentId of [0, 4711, 2n ** 70n, ...texts]) {
+    const story = new Story();
+    await story.charge({ send: () => Pending(paymentId) });
+    assert((await story.charge({ lookUp: () => Charged(paymentId), inFlightMs: 1000 })).isPaid);
+    await story.event(Charged(paymentId), TOTAL)();
+    await story.event(
+      Refunded(paymentId, { refundId: `re${paymentId}`, amountMinor: 900 }),
+      -900,
+    )();
+    await story.assertEnd(TOTAL - 900, false);
+  }
 });
 
 test("a debit from the checkout holds the first charge back", async () => {

@@ -23,4 +23,11 @@ await client.reportPayment(1, event);
 // @ts-expect-error: A reversal is no answer.
 await client.chargeOnce(1, { ...invoice, send: statusOf, lookUp: () => reversed });
 
+// A refund has one of two purposes, or none.
+const back = { refundId: "re_1", amountMinor: 900 };
+await client.reportPayment(1, billingd.Refunded("pay_1", back));
+await client.reportPayment(1, billingd.Refunded("pay_1", { ...back, purpose: "goodwill" }));
+// @ts-expect-error: This is no purpose.
+billingd.Refunded("pay_1", { ...back, purpose: "gift" });
+
 export const ledger: string = (await startNode()).ledger;

@@ -92,7 +92,7 @@ final class Attempt {
         mayGoOn = returned instanceof Unknown;
         if (returned instanceof Failed failed) {
             outcome = new Declined(failed.code(), failed.retryIn(), failed.never());
-            failedPaymentId = Wire.idOrNull(failed.paymentId());
+            failedPaymentId = Wire.id(failed.paymentId());
             return;
         }
         outcome = returned;

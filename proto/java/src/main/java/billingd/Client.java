@@ -93,10 +93,47 @@ public final class Client implements AutoCloseable {
     public ChargeState reportPayment(
             String invoiceId, PaymentEvent news, String reference, Instant at, PaymentDay day) {
         Json fields = Wire.news(invoiceId, Objects.requireNonNull(news, "news"), reference, at);
-        if (day != null) {
-            fields.put("day", Wire.day(day));
+        return report(fields, day);
+    }
+
+    /**
+     * Records a refund as {@link #reportPayment} does, together with what it was for.
+     *
+     * @param purpose null if you do not know it. A person may then be asked
+     */
+    public ChargeState reportRefund(
+            String invoiceId,
+            Refunded refund,
+            RefundPurpose purpose,
+            String reference,
+            Instant at) {
+        return reportRefund(invoiceId, refund, purpose, reference, at, null);
+    }
+
+    /**
+     * The same call, for a provider that shows only a day.
+     *
+     * @param day the day in which {@code at} lies, or null.
+     */
+    public ChargeState reportRefund(
+            String invoiceId,
+            Refunded refund,
+            RefundPurpose purpose,
+            String reference,
+            Instant at,
+            PaymentDay day) {
+        Json fields = Wire.news(invoiceId, Objects.requireNonNull(refund, "refund"), reference, at);
+        if (purpose != null) {
+            fields.put("purpose", Wire.purpose(purpose));
         }
-        return Wire.state(call("charges/report-payment", fields));
+        return report(fields, day);
+    }
+
+    private ChargeState report(Json news, PaymentDay day) {
+        if (day != null) {
+            news.put("day", Wire.day(day));
+        }
+        return Wire.state(call("charges/report-payment", news));
     }
 
     /** Records a payment that you have found at the provider for the attempt with this key. */

@@ -31,7 +31,10 @@ public final class LookUp {
         return state.reference();
     }
 
-    /** The provider's id of the pending payment. Null: the outcome is unknown. */
+    /**
+     * The provider's id of the pending payment, or its hash if it has over 128 bytes or a control
+     * character. Null: the outcome is unknown.
+     */
     public String paymentId() {
         return state.paymentId().isEmpty() ? null : state.paymentId();
     }

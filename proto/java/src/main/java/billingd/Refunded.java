@@ -1,7 +1,11 @@
 package billingd;
 
 /**
- * You have given money back. It returns an overpayment, is goodwill, or needs a person.
+ * You have given money back. {@link Client#reportRefund} also takes its {@link RefundPurpose}. A
+ * look-up's answer has none.
+ *
+ * <p>Without a purpose, it is goodwill if the invoice has one payment, and was never overpaid or
+ * lowered. Otherwise it returns an overpayment, and a person decides about any rest.
  *
  * @param paymentId the provider's id of the payment
  * @param refundId the provider's id of the refund. If it is the payment's, a person is asked

@@ -3,11 +3,15 @@ package billingd;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.Arrays;
+import java.util.Objects;
+import java.util.regex.Pattern;
 
 /** Converts outcomes, news and states to and from the JSON of docs/reference/http-leases.md. */
 final class Wire {
     /** The ledger keeps no more of any text, and a node refuses a huge request. */
     private static final int TEXT_LENGTH_MAX = 1024;
+
+    private static final Pattern HALF_A_PAIR = Pattern.compile("\\p{Cs}");
 
     private static final long WAIT_MS_MAX = Duration.ofDays(31).toMillis();
 
@@ -64,6 +68,13 @@ final class Wire {
                 .put("at_unix_ms", dateOf(news, at));
     }
 
+    static String purpose(RefundPurpose purpose) {
+        return switch (purpose) {
+            case GOODWILL -> "goodwill";
+            case OVERPAYMENT -> "overpayment";
+        };
+    }
+
     static Json day(PaymentDay day) {
         return new Json()
                 .put("first_unix_ms", day.first().toEpochMilli())
@@ -83,7 +94,7 @@ final class Wire {
     }
 
     private static Json status(PaymentEvent news) {
-        Arguments.text("paymentId", news.paymentId());
+        Objects.requireNonNull(news.paymentId(), "paymentId is required");
         if (news instanceof Charged charged) {
             return checked(charged).put("status", "succeeded");
         }
@@ -98,7 +109,7 @@ final class Wire {
         }
         if (news instanceof Reversed reversed) {
             return payment(reversed)
-                    .put("id", Arguments.text("reversedId", reversed.reversedId()))
+                    .put("id", requiredId("reversedId", reversed.reversedId()))
                     .put("status", "reversed");
         }
         Refunded back = (Refunded) news;
@@ -140,18 +151,34 @@ final class Wire {
                 invoice.flag("needs_person"));
     }
 
-    /** Shortens a provider's text, and marks broken Unicode so that a node takes it for no id. */
+    /** Shortens a provider's text, and replaces broken Unicode. */
     static String text(String text) {
         if (text == null) {
             return null;
         }
-        String shortened = text.substring(0, Math.min(text.length(), TEXT_LENGTH_MAX));
-        return shortened.replaceAll("\\p{Cs}", "\uFFFD");
+        return HALF_A_PAIR.matcher(shortened(text)).replaceAll("\uFFFD");
     }
 
-    /** Returns null for an id that is missing, or that would not arrive unchanged. */
-    static String idOrNull(String id) {
-        return id != null && !id.isEmpty() && id.equals(text(id)) ? id : null;
+    /**
+     * Shortens the id of a payment, a return or a refund. Half a surrogate pair becomes its escape,
+     * because a node takes an id with a replacement character for none, and then refuses news about
+     * it. Returns null for an id that is missing or empty.
+     */
+    static String id(String id) {
+        if (id == null || id.isEmpty()) {
+            return null;
+        }
+        return HALF_A_PAIR
+                .matcher(shortened(id))
+                .replaceAll(half -> "\\\\u" + Integer.toHexString(half.group().charAt(0)));
+    }
+
+    private static String requiredId(String name, String id) {
+        return id(Objects.requireNonNull(id, name + " is required"));
+    }
+
+    private static String shortened(String text) {
+        return text.substring(0, Math.min(text.length(), TEXT_LENGTH_MAX));
     }
 
     static Long unixMs(Instant at) {
@@ -179,7 +206,7 @@ final class Wire {
 
     private static Json failed(Failed failed) {
         return decline(failed.code(), failed.retryIn(), failed.never())
-                .put("payment_id", text(failed.paymentId()));
+                .put("payment_id", id(failed.paymentId()));
     }
 
     private static Json decline(String code, Duration retryIn, boolean never) {
@@ -191,12 +218,12 @@ final class Wire {
 
     private static Json moneyBack(PaymentEvent news, String id, long amountMinor) {
         return payment(news)
-                .put("id", Arguments.text("the id of the return or the refund", id))
+                .put("id", requiredId("the id of the return or the refund", id))
                 .put("amount_minor", Arguments.amount("amountMinor", amountMinor));
     }
 
     private static Json payment(PaymentEvent news) {
-        return new Json().put("payment_id", text(news.paymentId()));
+        return new Json().put("payment_id", id(news.paymentId()));
     }
 
     private static Long waitMs(Duration wait) {

@@ -69,6 +69,49 @@ class NewsTest extends WithNode {
     }
 
     @Test
+    void aRefundOfAnOverpaymentWaitsForTheLowerTotal() throws Exception {
+        payFirst();
+        refund(RefundPurpose.OVERPAYMENT);
+        assertEnd(4000, true);
+        client.charge(invoice(id).totalMinor(4000).version(2).build(), this::pay);
+        assertEnd(4000, false);
+    }
+
+    @Test
+    void goodwillOnALoweredInvoiceNeedsItsPurpose() throws Exception {
+        payLoweredInvoice();
+        refund(null);
+        assertEnd(4000, true);
+        client.reportRefund(
+                id, new Refunded(paymentId, "re_1", 900), RefundPurpose.GOODWILL, null, null);
+        assertEnd(4000, false);
+    }
+
+    @Test
+    void eachIdFromSendNamesTheSamePaymentInNewsAndInALookUp() throws Exception {
+        String pairAtTheCut = "x".repeat(1023 - id.length()) + "\uD83D\uDE00";
+        var oddEnds = List.of("x".repeat(200), "x".repeat(300_000), "a\nb", "\uD800", pairAtTheCut);
+        for (String odd : oddEnds) {
+            id = newId();
+            String payment = id + odd;
+            charge(permission -> new Pending(payment));
+            assertEquals(ChargeReason.PAID, reasonAfter(new Charged(payment)));
+            client.reportPayment(id, new Charged(payment), null, null);
+            client.reportPayment(id, new Refunded(payment, "re" + payment, 900), null, null);
+            OwnInvoice invoice = client.readOwnInvoice(id).invoice();
+            assertEquals(4900, invoice.paidMinor());
+            assertEquals(900, invoice.refundedMinor());
+            assertFalse(invoice.needsPerson());
+        }
+    }
+
+    @Test
+    void aReturnBeforeTheFirstChargeIsListed() {
+        deliver(chargeback());
+        assertTrue(client.readOwnInvoice(id).invoice().needsPerson());
+    }
+
+    @Test
     void aDebitFromTheCheckoutHoldsTheFirstChargeBack() throws Exception {
         deliver(event(new Pending(paymentId), 0));
         assertEquals(ChargeReason.PENDING, charge(this::pay).state().reason());
@@ -132,6 +175,20 @@ class NewsTest extends WithNode {
             books.add(permission.amountMinor());
             return new Charged(paymentId);
         });
+    }
+
+    /** Lowers a total of 5400 to 4900 before the payment. */
+    private void payLoweredInvoice() throws Exception {
+        client.recordOwnCreditNote(id, newId(), 500, "EUR", null);
+        client.charge(invoice(id).totalMinor(5400).amountMinor(4900).build(), permission -> {
+            books.add(permission.amountMinor());
+            return new Charged(paymentId);
+        });
+    }
+
+    private void refund(RefundPurpose purpose) {
+        books.add(-900L);
+        client.reportRefund(id, new Refunded(paymentId, "re_1", 900), purpose, null, null);
     }
 
     private void loseReply(long takenMinor) {

@@ -51,8 +51,8 @@ class ResponseTest extends WithNode {
     }
 
     @Test
-    void anUnusableIdOfAFailureIsLeftOut() throws Exception {
-        for (String paymentId : Arrays.asList(null, "", "x".repeat(2_000), "half \uD800")) {
+    void aMissingIdOfAFailureIsLeftOut() throws Exception {
+        for (String paymentId : Arrays.asList(null, "")) {
             ChargeRequest request = invoice(newId()).build();
             var response = client.charge(request, permission -> Failed.never(paymentId, "stolen"));
             assertFalse(relay.awaitRequest("finish").has("payment_id"));
