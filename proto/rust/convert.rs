@@ -129,7 +129,7 @@ wire_enums! {
     VoidReason = v1::VoidReason { Struck Undone Reversed OtherCustomer SecondId SamePayment }
     ActionKind = v1::ActionKind {
         Transfer MarkPaid CreditNote Refund Dispute Split Strike Keep Cancellation Correction Answer
-        Rise VoidRow StillOwed
+        Rise VoidRow StillOwed Charged Reopening
     }
     UndoWarning = v1::UndoWarning { MoneyMovedSince NotByOperator }
 }

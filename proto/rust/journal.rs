@@ -3,11 +3,11 @@
 
 use billing_types::{
     AcceptedAmount, Act, Action, CancelDebt, CancelInvoice, Command, CorrectEntry, Currency,
-    CustomerId, Day, Deferral, DisputeStage, EntryAnswer, EntryDate, Evidence, InvoiceId,
-    InvoiceMovements, JournalView, LostChange, LostChangeKind, LowerDispute, MovementFilter,
-    OpenDispute, OutOfBounds, PaymentNews, Period, Reference, ReportDisputeStage, ReportLostChange,
-    ReportOnPayment, Rise, RuleChange, SplitPayment, UndoAction, UndoableAction, VoidRowAnswer,
-    WallTime,
+    CustomerId, Day, Deferral, DisputeStage, EntryAnswer, EntryDate, EntryKind, Evidence,
+    InvoiceId, InvoiceMovements, JournalView, LostChange, LostChangeKind, LowerDispute,
+    MovementFilter, OpenDispute, OutOfBounds, PaymentNews, Period, Reference, ReportDisputeStage,
+    ReportLostChange, ReportOnPayment, Rise, RuleChange, SplitPayment, UndoAction, UndoableAction,
+    VoidRowAnswer, WallTime,
 };
 use prost_types::Timestamp;
 
@@ -17,6 +17,7 @@ use crate::convert::{
     wall_time,
 };
 use crate::debt::record_money;
+use crate::own_payment::refund_purpose;
 use crate::v1::{self, act_request};
 
 impl v1::ActRequest {
@@ -202,10 +203,20 @@ impl TryFrom<act_request::Action> for Action {
         Ok(match action {
             Wire::Record(record) => {
                 let entry = record.entry.ok_or(OutOfBounds::new("entry", "set"))?;
-                Action::Record {
-                    day: entry_date(entry.at, &record.day)?.and_then(|date| date.day),
-                    money: record_money(&entry)?,
-                    even_if_paid: record.even_if_paid,
+                let day = entry_date(entry.at, &record.day)?.and_then(|date| date.day);
+                let money = record_money(&entry)?;
+                let is_refund = matches!(money.record.kind, EntryKind::Refund { .. });
+                match refund_purpose(record.purpose, is_refund)? {
+                    Some(purpose) => Action::RecordRefund {
+                        money,
+                        day,
+                        purpose,
+                    },
+                    None => Action::Record {
+                        money,
+                        day,
+                        even_if_paid: record.even_if_paid,
+                    },
                 }
             }
             Wire::Strike(strike) => Action::Strike((&strike).try_into()?),
@@ -282,6 +293,11 @@ impl TryFrom<act_request::Action> for Action {
                 invoice: InvoiceId::new(&waiver.invoice_id)?,
                 amount: amount_from_wire(waiver.amount_minor)?,
             },
+            Wire::Keep(keep) => Action::Keep {
+                invoice: InvoiceId::new(&keep.invoice_id)?,
+                payment: entry_id(&keep.entry_id)?,
+                amount: amount_from_wire(keep.amount_minor)?,
+            },
             Wire::Reopen(reopen) => Action::Reopen {
                 invoice: InvoiceId::new(&reopen.invoice_id)?,
                 amount: amount_from_wire(reopen.amount_minor)?,
@@ -312,7 +328,8 @@ fn entry_answer(action: &v1::AnswerEntryAction) -> Result<EntryAnswer, OutOfBoun
             .map(EntryAnswer::SameAs)
             .map_err(in_field("same_as_entry_id")),
         v1::EntryAnswer::Stands => Ok(EntryAnswer::Stands),
-        v1::EntryAnswer::Reversed => Ok(EntryAnswer::Reversed),
+        v1::EntryAnswer::Reversed => Ok(entry_date(action.at, &action.day)?
+            .map_or(EntryAnswer::Reversed, EntryAnswer::ReversedOn)),
         v1::EntryAnswer::NewsChecked => Ok(EntryAnswer::NewsChecked),
         v1::EntryAnswer::Unspecified => Err(OutOfBounds::new("answer", "set")),
     }
@@ -326,7 +343,19 @@ impl v1::AnswerEntryAction {
             invoice_id: invoice_id.to_owned(),
             entry_id: entry_id.to_owned(),
             answer: answer.into(),
-            same_as_entry_id: String::new(),
+            ..Self::default()
+        }
+    }
+}
+
+impl v1::KeepAction {
+    /// Creates the action that keeps `amount_minor` of the payment `entry_id`.
+    #[must_use]
+    pub fn new(invoice_id: &str, entry_id: &str, amount_minor: i64) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
+            entry_id: entry_id.to_owned(),
+            amount_minor,
         }
     }
 }

@@ -7,20 +7,20 @@ use billing_types::limits::{
     OWN_SEND_WINDOW_MS, PENDING_MS_MAX, TEXT_BYTES_MAX,
 };
 use billing_types::own_charge::{BeginRefusal, OwnDebt, RefusedBegins};
-use billing_types::own_payment::ReturnDates;
+use billing_types::own_payment::{CrossedNews, ReturnDates};
 use billing_types::{
     Admission, BeginAtProvider, BeginOwnAttempt, BeginOwnCharge, Command, Currency, CustomerId,
     DeclineCode, Detail, Evidence, FencingToken, FinishOwnCharge, HolderId, IdempotencyKey,
     InFlightMs, InvoiceId, OutOfBounds, OwnCaller, OwnChargeState, OwnChargeView, OwnLease,
     OwnOutcome, OwnPayment, OwnPending, OwnPermission, OwnRetry, OwnTimes, PaymentStatus,
-    ProviderId, Reference, RequestId, RetryInMs, TimeRange, TtlMs, UnrecordedNews, ValidForMs,
-    fit_line,
+    ProviderId, RequestId, RetryInMs, TimeRange, TtlMs, UnrecordedNews, ValidForMs, fit_line,
 };
 
 use crate::convert::{
     amount_from_wire, amount_to_wire, in_field, text_or_empty, timestamp, value_or_none,
 };
 use crate::note::entry_doubt;
+use crate::own_payment::id;
 use crate::v1::begin_response::Answer;
 use crate::v1::finish_request::{Charged, Declined, Outcome, Pending};
 use crate::v1::{self, ChargeReason};
@@ -165,7 +165,7 @@ pub(crate) fn key(text: &str) -> Result<IdempotencyKey, OutOfBounds> {
 
 pub(crate) fn payment(charged: &Charged) -> Result<OwnPayment, OutOfBounds> {
     Ok(OwnPayment {
-        id: Reference::new(charged.payment_id.trim()).ok(),
+        id: id(&charged.payment_id, "payment_id").ok(),
         amount: charged.amount_minor.map(amount_from_wire).transpose()?,
         currency: value_or_none(&charged.currency, Currency::new)?,
     })
@@ -173,7 +173,7 @@ pub(crate) fn payment(charged: &Charged) -> Result<OwnPayment, OutOfBounds> {
 
 pub(crate) fn pending(accepted: &Pending) -> Result<OwnPending, OutOfBounds> {
     Ok(OwnPending {
-        id: Reference::new(accepted.payment_id.trim()).map_err(in_field("payment_id"))?,
+        id: id(&accepted.payment_id, "payment_id")?,
         expected_in_ms: expected_in_ms(accepted.expected_in_ms),
     })
 }
@@ -194,7 +194,7 @@ fn decline(declined: &Declined) -> Result<OwnOutcome, OutOfBounds> {
         ms => OwnRetry::After(RetryInMs::nearest(ms)),
     };
     let code = decline_code(&declined.code)?;
-    Ok(match Reference::new(declined.payment_id.trim()) {
+    Ok(match id(&declined.payment_id, "payment_id") {
         Ok(payment) => OwnOutcome::Failed {
             payment,
             code,
@@ -383,7 +383,12 @@ impl From<&OwnChargeView> for v1::OwnCharge {
             lost: lost.collect(),
             questions: questions.collect(),
             joined: joined.collect(),
-            unrecorded: view.unrecorded.iter().map(unrecorded).collect(),
+            unrecorded: view
+                .unrecorded
+                .iter()
+                .map(unrecorded)
+                .chain(view.crossed.iter().map(crossed))
+                .collect(),
             assumed_dates: assumed_dates.collect(),
             return_dates: view.return_dates.iter().map(return_dates).collect(),
             sum: view.sum.map(Into::into),
@@ -441,6 +446,16 @@ fn unrecorded(news: &UnrecordedNews) -> v1::UnrecordedNews {
         id: text_or_empty(news.id()),
         kind: kind.into(),
         amount_minor,
+        other_invoice_id: String::new(),
+    }
+}
+
+fn crossed(news: &CrossedNews) -> v1::UnrecordedNews {
+    v1::UnrecordedNews {
+        payment_id: news.payment.to_string(),
+        id: news.payment.to_string(),
+        other_invoice_id: news.other_invoice.to_string(),
+        ..v1::UnrecordedNews::default()
     }
 }
 

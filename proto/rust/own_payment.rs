@@ -1,17 +1,20 @@
 //! Translates the messages of `OwnPaymentService` to and from the types of the ledger.
 
+use billing_types::extension::NewsExtension;
 use billing_types::limits::{DAY_MS, EVIDENCE_BYTES_MAX, OWN_FAILURE_WAIT_MS};
+use billing_types::own_payment::RefundPurpose;
 use billing_types::{
     AnswerLookUp, Command, Currency, Evidence, GiveBack, InvoiceId, LookUpAnswer, MoneyBack,
-    OutOfBounds, OwnChargeState, OwnRetry, PaymentFailure, PaymentStatus, Reference, ReportPayment,
-    ReportPaymentOfDay, RequestId, ResolveByExport, RetryInMs, TimeRange, WallTime, fit_line,
+    OutOfBounds, OwnChargeState, OwnRetry, PaymentFailure, PaymentStatus, Reference, ReportNews,
+    ReportPayment, ReportPaymentOfDay, RequestId, ResolveByExport, RetryInMs, TimeRange, WallTime,
+    fit_line,
 };
 
 use crate::convert::{amount_from_wire, in_field, value_or_none};
 use crate::own_charge::{decline_code, detail, expected_in_ms, key, or_default, payment, pending};
 use crate::v1;
 use crate::v1::answer_look_up_request::Answer;
-use crate::v1::report_payment_request::Status;
+use crate::v1::report_payment_request::{Day, Status};
 
 /// The first moment of the year 2000. A lower number is a time in seconds.
 const UNIX_MS_MIN: i64 = 946_684_800_000;
@@ -19,9 +22,28 @@ const UNIX_MS_MIN: i64 = 946_684_800_000;
 /// Returns the command of a piece of news.
 pub fn news_command(request: &v1::ReportPaymentRequest) -> Result<Command, OutOfBounds> {
     let news = ReportPayment::try_from(request)?;
-    let (Some(day), Some(at)) = (&request.day, news.at) else {
-        return Ok(Command::ReportPayment(Box::new(news)));
-    };
+    let day = request
+        .day
+        .as_ref()
+        .zip(news.at)
+        .map(day_around)
+        .transpose()?;
+    let is_refund = matches!(news.status, PaymentStatus::Refunded(_));
+    Ok(match (refund_purpose(request.purpose, is_refund)?, day) {
+        (None, None) => Command::ReportPayment(Box::new(news)),
+        (None, Some(day)) => {
+            Command::ReportPaymentOfDay(Box::new(ReportPaymentOfDay { news, day }))
+        }
+        (purpose, day) => {
+            let mut extension = NewsExtension::default();
+            extension.day = day;
+            extension.purpose = purpose;
+            Command::ReportNews(Box::new(ReportNews { news, extension }))
+        }
+    })
+}
+
+fn day_around((day, at): (&Day, WallTime)) -> Result<TimeRange, OutOfBounds> {
     let day = TimeRange {
         first: wall_time(day.first_unix_ms, "first_unix_ms")?,
         last: wall_time(day.last_unix_ms, "last_unix_ms")?,
@@ -29,8 +51,23 @@ pub fn news_command(request: &v1::ReportPaymentRequest) -> Result<Command, OutOf
     if !(day.first..=day.last).contains(&at) || day.first.ms_until(day.last) > 2 * DAY_MS {
         return Err(OutOfBounds::new("day", "the day of at_unix_ms"));
     }
-    let report = ReportPaymentOfDay { news, day };
-    Ok(Command::ReportPaymentOfDay(Box::new(report)))
+    Ok(day)
+}
+
+/// Reads the purpose of a refund. Refuses an unknown one, and one for anything but a refund.
+pub(crate) fn refund_purpose(
+    wire: i32,
+    is_refund: bool,
+) -> Result<Option<RefundPurpose>, OutOfBounds> {
+    match v1::RefundPurpose::try_from(wire) {
+        Ok(v1::RefundPurpose::Unspecified) => Ok(None),
+        Ok(v1::RefundPurpose::Goodwill) if is_refund => Ok(Some(RefundPurpose::Goodwill)),
+        Ok(v1::RefundPurpose::Overpayment) if is_refund => Ok(Some(RefundPurpose::Overpayment)),
+        Ok(_) | Err(_) => Err(OutOfBounds::new(
+            "purpose",
+            "goodwill or overpayment, and set only for a refund",
+        )),
+    }
 }
 
 /// Returns the command of a look-up's answer. A return or a refund is true whenever the look-up has
@@ -103,8 +140,13 @@ impl TryFrom<&v1::ReportPaymentRequest> for ReportPayment {
     }
 }
 
+/// Reads an id of the provider. One that the ledger cannot store, such as a very long one, becomes
+/// its hash, so that each report of it names the same payment. Refuses an empty id.
 pub(crate) fn id(text: &str, field: &'static str) -> Result<Reference, OutOfBounds> {
-    Reference::new(text.trim()).map_err(in_field(field))
+    match text.trim() {
+        "" => Reference::new("").map_err(in_field(field)),
+        text => Ok(Reference::or_hash(text)),
+    }
 }
 
 pub(crate) fn wall_time(unix_ms: i64, field: &'static str) -> Result<WallTime, OutOfBounds> {

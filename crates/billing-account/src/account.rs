@@ -337,10 +337,17 @@ impl Account {
         found.map(|(_, question)| *question)
     }
 
-    /// Whether the entry itself is in question. What a refund was for is no such question.
+    /// Whether the entry itself is in question. What a refund was for is no such question, and
+    /// from release 9 nor is whether the merchant keeps a payment.
     pub fn doubts(&self, entry: &Reference) -> bool {
-        self.question_about(entry)
-            .is_some_and(|question| question != Question::RefundPurpose)
+        match self.question_about(entry) {
+            None | Some(Question::RefundPurpose) => false,
+            Some(Question::PaidBeforeCancellation) => {
+                let line = self.book.line(entry);
+                line.is_some_and(|line| !self.book.is_plain(line.position))
+            }
+            Some(_) => true,
+        }
     }
 
     pub fn asked(&self, wanted: Question) -> impl Iterator<Item = &Reference> {
@@ -574,6 +581,8 @@ fn doubt_that_matters(
             (!is_explained && sums.balance.due > 0 && unpaid > 0).then_some(Question::Short)
         }
         Doubt::Unexpected | Doubt::Uncounted => None,
+        // The refund may have taken the invoice's only payment.
+        Doubt::MayHaveOtherId if book.is_plain(raised_at) => Some(Question::Contradicted),
         _ if is_given_back => None,
         Doubt::NotSubmitted => (!is_listed).then_some(Question::NotSubmitted),
         Doubt::AttemptNotOpen

@@ -180,7 +180,12 @@ fn doubted_goodwill(journal: &[Fact], book: &Book, stored: &Returned, refund: &L
         .filter(|position| *position > since && (is_assumed || fall_at(book, *position) > 0))
         .map(|position| new_excess(book, stored, position))
         .sum();
-    let may_be_missed = |line: &&Line| is_assumed || line.at() < journal[since].recorded_at;
+    let may_be_missed = |line: &&Line| match journal[since].origin {
+        Origin::Ledger => true,
+        Origin::Operator => line.at() < journal[since].recorded_at,
+        // The merchant has stated the purpose with the refund.
+        Origin::Program | Origin::EarlierRelease => false,
+    };
     let later_money = book
         .payments()
         .filter(|line| line.is_from_outside() && line.counts_since > since)
@@ -195,6 +200,12 @@ impl Line {
     fn answer(&self) -> Option<u64> {
         self.explained
             .filter(|_| self.explained_at > self.sum_changed_at)
+    }
+
+    /// Whether a person has answered what this refund was for.
+    pub fn is_explained_by_person(&self, journal: &[Fact]) -> bool {
+        self.sure_gift > 0
+            || (self.answer().is_some() && journal[self.explained_at].origin == Origin::Operator)
     }
 
     /// The part of a refund that a fact gives up.

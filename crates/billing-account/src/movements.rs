@@ -57,7 +57,14 @@ pub fn movements(
         }
         let may_mend_slip =
             is_correction(fact) && slips_from.is_some_and(|from| position >= from as usize);
-        for (id, new) in standing_movements(&book, &chargebacks, has_own_charges) {
+        let mut standing = standing_movements(&book, &chargebacks, has_own_charges);
+        // An undone payment has no line.
+        if let FactKind::Undone { position: undone } = fact.kind
+            && let FactKind::Entry(posting) = &journal[undone as usize].kind
+        {
+            standing.push((&posting.id, None));
+        }
+        for (id, new) in standing {
             let entry = entries.entry(id.clone()).or_default();
             let rows = entry.change_to(new, fact, may_mend_slip);
             listed.extend(rows.into_iter().map(|mut movement| {

@@ -55,7 +55,7 @@ pub(crate) fn sums(book: &Book, returned: &Returned) -> Sums {
     own.uncollected = unpaid - balance.due;
     let has_money = covered > 0
         || book.lines.iter().any(|line| is_foreign_money(book, line))
-        || (open > 0 && book.refunds().any(|line| book.is_plain(line.position)));
+        || (open > 0 && book.refunds().any(|line| has_emptied(book, line)));
     Sums {
         balance,
         whole: at_least_zero(whole),
@@ -240,6 +240,12 @@ pub fn lost_here(book: &Book, returned: &Line) -> u64 {
 /// in no sum, so only a person can say what it pays.
 fn is_foreign_money(book: &Book, line: &Line) -> bool {
     line.kind().is_money_in() && line.left() > 0 && !book.has_currency(line)
+}
+
+/// Whether this refund leaves its invoice paid without money, until a person has said what it was for.
+fn has_emptied(book: &Book, refund: &Line) -> bool {
+    let payment = refund.kind().payment().and_then(|id| book.line(id));
+    book.is_plain(refund.position) && payment.is_some_and(Line::is_received)
 }
 
 /// The money that has paid an invoice.

@@ -59,6 +59,8 @@ pub fn action_name(state: &InvoiceFacts, action: &ActionFacts) -> String {
             format!("the statement of {sum} as the total")
         }
         ActionKind::Answer => "the acceptance of the new sums".to_owned(),
+        ActionKind::Charged => format!("the resolution as charged by {named}{of_sum}"),
+        ActionKind::Reopening => "the reopening".to_owned(),
         ActionKind::StillOwed => format!("the answer that {sum} is still owed"),
         ActionKind::Rise => format!("the acceptance of the higher amount{of_sum}"),
         ActionKind::VoidRow => match action.other_invoice_id() {
@@ -129,7 +131,7 @@ impl InvoiceFacts {
         let is_open_to_change = match entry.kind {
             EntryKind::Payment => {
                 self.has_own_charges()
-                    && entry.doubtful
+                    && (entry.doubtful || entry.is_typed)
                     && entry.split_from.is_none()
                     && entry.currency == self.currency
             }

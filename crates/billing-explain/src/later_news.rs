@@ -66,6 +66,12 @@ impl EntryFacts {
 pub(crate) fn unrecorded_clause(state: &InvoiceFacts, news: &v1::UnrecordedNews) -> String {
     let id = in_quotes(&news.id);
     let payment = in_quotes(&news.payment_id);
+    if !news.other_invoice_id.is_empty() {
+        let other = &news.other_invoice_id;
+        return format!(
+            "news about payment {payment} names both this invoice and invoice {other}, so it may be recorded on the wrong one"
+        );
+    }
     let currency = state
         .payment_of_news(news)
         .map_or(state.currency_code(), EntryFacts::currency_code);

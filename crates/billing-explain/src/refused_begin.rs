@@ -9,6 +9,13 @@ use crate::facts::InvoiceFacts;
 use crate::json::{Json, object};
 use crate::text::{in_quotes, money, quoted, time};
 
+impl InvoiceFacts {
+    /// Whether the invoice is paid, and listed because it refuses the calls for another payer.
+    pub fn refuses_other_payer(&self) -> bool {
+        refused(self).is_some() && self.api_status() == v1::InvoiceStatus::Paid
+    }
+}
+
 fn refused(state: &InvoiceFacts) -> Option<&v1::RefusedBegin> {
     let refused = state.own_charge()?.refused_begin.as_ref();
     refused.filter(|_| state.person_reason() == Some(PersonReason::BeginRefused))
@@ -50,6 +57,7 @@ fn difference(state: &InvoiceFacts) -> Option<String> {
 pub(crate) fn step(audience: Audience, state: &InvoiceFacts) -> Option<String> {
     let difference = difference(state)?;
     let id = quoted(state.invoice_id());
+    let is_paid = state.refuses_other_payer();
     Some(match (&refused(state)?.stated, audience) {
         (Some(Stated::AmountMinor(_)), Audience::Clerk) => format!(
             "Compare the entries here with your books, because {difference}. If an entry is missing \
@@ -59,6 +67,14 @@ pub(crate) fn step(audience: Audience, state: &InvoiceFacts) -> Option<String> {
             "{difference}, so compare billingctl invoice get {id} with your books; if an entry is \
              missing or wrong there, record or undo it; otherwise let the application name the \
              amount due as amount_minor"
+        ),
+        (Some(Stated::Debt(_)), Audience::Clerk) if is_paid => format!(
+            "Have the other debt charged under an invoice id of its own, because {difference}, which is \
+             paid. Then mark the calls as checked."
+        ),
+        (Some(Stated::Debt(_)), Audience::Operator) if is_paid => format!(
+            "{difference}, which is paid; let the application charge the other debt under an invoice id \
+             of its own, and then: billingctl invoice answer {id} --repeats-checked"
         ),
         (Some(Stated::Version(_) | Stated::Debt(_)), Audience::Clerk) => format!(
             "Find out which is right, because {difference}. Then have the application state the \

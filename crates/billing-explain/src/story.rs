@@ -118,13 +118,18 @@ fn undone(action: ActionKind, entry: Option<&Reference>) -> String {
         (ActionKind::Keep, None) => "the decision to keep what was paid".to_owned(),
         // The record does not say whether it was a total, or the sums of an upgrade.
         (ActionKind::Answer, None) => "the answer about the invoice's sums".to_owned(),
-        (_, None) | (ActionKind::Rise | ActionKind::VoidRow | ActionKind::StillOwed, _) => {
+        (_, None)
+        | (
+            ActionKind::Rise | ActionKind::VoidRow | ActionKind::StillOwed | ActionKind::Reopening,
+            _,
+        ) => {
             format!("the {}", action.word())
         }
         (ActionKind::MarkPaid, Some(id)) => format!("the marking as paid by \"{id}\""),
         (ActionKind::Split, Some(id)) => format!("a split of \"{id}\""),
         (ActionKind::Strike, Some(id)) => format!("the voiding of \"{id}\", so it counts again"),
         (ActionKind::Keep, Some(id)) => format!("the decision to keep \"{id}\""),
+        (ActionKind::Charged, Some(id)) => format!("the resolution as charged by \"{id}\""),
         (ActionKind::Correction, Some(id)) => format!("the correction of \"{id}\""),
         (ActionKind::Answer, Some(id)) => format!("the answer about \"{id}\""),
         (

@@ -275,7 +275,7 @@ impl Action {
 
     /// Whether its form asks for the date of an entry.
     pub fn has_date(self) -> bool {
-        self.is_typed_entry() || self == Action::Correct
+        self.is_typed_entry() || matches!(self, Action::Correct | Action::Reverse)
     }
 
     /// Whether it records a new entry or a running payment. Only then does the operator type a
@@ -423,6 +423,7 @@ impl Action {
                 let may_split = is_next || state.sums().to_refund > 0 || state.is_submitted();
                 may_split && divisible(state).next().is_some()
             }
+            Action::AcceptRepeats if state.refuses_other_payer() => true,
             Action::StateDebt
             | Action::ExplainRefund
             | Action::AcceptNewRules
@@ -482,11 +483,11 @@ pub fn divisible(state: &InvoiceFacts) -> impl DoubleEndedIterator<Item = &Entry
 
 /// Returns the undoable action by which a person has recorded this entry.
 pub fn recording_of<'a>(state: &'a InvoiceFacts, entry_id: &str) -> Option<&'a ActionFacts> {
-    use ActionKind::{CreditNote, Dispute, MarkPaid, Refund, Transfer};
+    use ActionKind::{Charged, CreditNote, Dispute, MarkPaid, Refund, Transfer};
     state.undoable().iter().find(|action| {
         matches!(
             action.kind,
-            Transfer | MarkPaid | CreditNote | Refund | Dispute
+            Transfer | MarkPaid | CreditNote | Refund | Dispute | Charged
         ) && action
             .entry
             .as_ref()

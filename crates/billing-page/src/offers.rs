@@ -206,6 +206,7 @@ mod tests {
             invoice: "inv-1".to_owned(),
             entry: "t1".to_owned(),
             purpose: Confirmation::Belongs,
+            call: choices::ConfirmCall::Resolve,
         });
         let refund = always(choices::Action::Refund {
             invoice: "inv-1".to_owned(),

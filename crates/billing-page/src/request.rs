@@ -4,12 +4,13 @@
 //! Each form is sent with the version of its invoice, so the ledger refuses it once the invoice has
 //! changed.
 
+use billing_explain::choices::{self, ConfirmCall, choices};
 use billing_explain::deferral;
 use billing_explain::entry::{
     Mistake, TypedDate, TypedEntry, check_against_balance, correction, currency_of, minor_or_zero,
     minor_units, typed_date,
 };
-use billing_explain::facts::InvoiceFacts;
+use billing_explain::facts::{EntryFacts, InvoiceFacts};
 use billing_explain::own_charge::stop_question;
 use billing_explain::schedule::newest_key;
 use billing_explain::slips::{NewMoney, Slip, slips};
@@ -236,14 +237,9 @@ impl Request<'_> {
                 let status = Status::Failed(report_payment_request::Failed::default());
                 Ok(Change::ReportPayment(self.news(&form.entry, status)))
             }
-            Action::Keep | Action::KeepPayment | Action::KeepPayer | Action::Confirm => self
-                .resolve(Word::Charged(Charged {
-                    reference: form.entry.clone(),
-                    amount_minor: picked.map_or(0, |choice| choice.amount.cast_signed()),
-                    currency: picked
-                        .map(|choice| choice.currency_code().to_owned())
-                        .unwrap_or_default(),
-                })),
+            Action::Keep | Action::KeepPayment | Action::KeepPayer | Action::Confirm => {
+                self.confirm(picked.ok_or(ActionError::Stale)?)
+            }
             Action::Defer => {
                 let deferral = deferral::parse(&form.date, self.now.time_zone(), &reason)
                     .map_err(ActionError::Invalid)?;
@@ -316,6 +312,34 @@ impl Request<'_> {
         }
     }
 
+    /// Confirms or keeps the entry, by the call that the invoice's advice names.
+    fn confirm(&self, entry: &EntryFacts) -> Result<Change, ActionError> {
+        let state = self.state;
+        let id = entry.id.as_str();
+        if !state.has_own_charges() {
+            return self.resolve(Word::Charged(Charged {
+                reference: id.to_owned(),
+                amount_minor: entry.amount.cast_signed(),
+                currency: entry.currency_code().to_owned(),
+            }));
+        }
+        if matches!(self.action, Action::Confirm | Action::KeepPayer) {
+            return self.answer(id, v1::EntryAnswer::Stands);
+        }
+        let kept = choices(state)
+            .into_iter()
+            .find_map(|choice| match choice.action {
+                choices::Action::Confirm {
+                    call: ConfirmCall::Keep(amount),
+                    ..
+                } => Some(amount),
+                _ => None,
+            });
+        let amount = kept.ok_or(ActionError::Stale)?.cast_signed();
+        let keep = v1::KeepAction::new(state.invoice_id(), id, amount);
+        Ok(on_money(state, Act::Keep(keep), false))
+    }
+
     fn resolve(&self, word: Word) -> Result<Change, ActionError> {
         let request = v1::ResolveChargeRequest {
             invoice_id: self.state.invoice_id().to_owned(),
@@ -340,6 +364,11 @@ impl Request<'_> {
     fn answer(&self, entry_id: &str, kind: v1::EntryAnswer) -> Result<Change, ActionError> {
         let mut answer = v1::AnswerEntryAction::new(self.state.invoice_id(), entry_id, kind);
         answer.same_as_entry_id.clone_from(&self.form.same_as);
+        if self.action.has_date() && !self.form.date.is_empty() {
+            let date = self.typed_date()?;
+            answer.at = Some(date.at);
+            answer.day = date.day;
+        }
         Ok(on_money(self.state, Act::AnswerEntry(answer), false))
     }
 
@@ -376,6 +405,13 @@ impl Request<'_> {
             return Err(ActionError::DebitRunning);
         }
         record.even_if_paid = kind == EntryKind::CreditNote;
+        if kind == EntryKind::Refund {
+            record.set_purpose(match form.purpose.as_str() {
+                GIFT => v1::RefundPurpose::Goodwill,
+                OVERPAYMENT => v1::RefundPurpose::Overpayment,
+                _ => v1::RefundPurpose::Unspecified,
+            });
+        }
         let known = state.entry(&form.reference);
         let is_replacement =
             known.is_some_and(|old| old.struck && old.is_typed && old.kind == kind);

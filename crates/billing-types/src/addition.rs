@@ -19,8 +19,6 @@ pub enum Addition {
     ChangedDebtsWait,
     /// Workers cancel the provider objects that an invoice no longer needs.
     ClosingObjects,
-    /// An operator's "charged" gives up no sum, and asks before it keeps an excess.
-    ChargedOnlyRecords,
     /// The ledger says how each invoice gets paid, and announces that one needs a person.
     Collection,
     /// A gate cannot open an attempt with the terms of a customer attempt.
@@ -31,6 +29,10 @@ pub enum Addition {
     DeferredQuestions,
     /// Early news forgets its oldest failure before it refuses anything.
     EarlyFailuresYield,
+    /// A return before the first Begin needs a person at once.
+    EarlyReturns,
+    /// The ledger asks whether two payments of one amount are one payment under two ids.
+    EqualPaymentsAsk,
     /// The end of a need has an audit record, and so has every change of an own invoice.
     Events,
     /// The alarms about money in excess have a count of their own.
@@ -62,6 +64,9 @@ pub enum Addition {
     OneSum,
     /// A caller with another customer or currency than the payer's never hears "paid".
     OtherPayersRefused,
+    /// A fact takes one rule at each entrance. A typed return waits for a retry, dated news obeys
+    /// its date, "charged" only records a payment, and a person can undo it.
+    OnePath,
     /// An operator can keep each late payment of a cancelled invoice, up to its total.
     OwedAfterCancellation,
     /// An own attempt follows its holders and keeps its key after "not sent", a refused Begin uses
@@ -75,8 +80,6 @@ pub enum Addition {
     SlipDates,
     /// Recording a payment also stores the owner of an invoice that an earlier release has created.
     StoredOwners,
-    /// A return that a person types waits for a retry, as one from the provider does.
-    TypedReturnsWait,
     /// The ledger asks whether a payment without an id is one that it knows by its id, and an
     /// attempt can claim the payment that a look-up has given to an earlier one.
     UnnamedPayments,
@@ -103,8 +106,8 @@ impl Addition {
             Self::LaterNews => LATER_NEWS,
             Self::NextCalls => NEXT_CALLS,
             Self::OneSum => ONE_SUM,
-            Self::ChargedOnlyRecords | Self::EarlyFailuresYield => PLAIN_SUM,
-            Self::OtherPayersRefused | Self::PlainSum | Self::TypedReturnsWait => PLAIN_SUM,
+            Self::EarlyFailuresYield | Self::EarlyReturns | Self::OnePath => PLAIN_SUM,
+            Self::OtherPayersRefused | Self::PlainSum | Self::EqualPaymentsAsk => PLAIN_SUM,
             Self::RefusedBegins => OUTAGES,
             Self::GuessedAmounts | Self::UnnamedPayments => UNNAMED_PAYMENTS,
         }

@@ -44,8 +44,8 @@ pub use own_charge::{
 };
 pub use own_invoice::{ChangeOwnInvoice, OwnChange, OwnEntry};
 pub use own_payment::{
-    AnswerLookUp, EntryAnswer, GiveBack, LookUpAnswer, MoneyBack, PaymentFailure, PaymentStatus,
-    QuestionPayment, ReportPayment, ReportPaymentOfDay, ResolveByExport,
+    AnswerLookUp, EntryAnswer, GiveBack, LookUpAnswer, MoneyBack, NoteCrossedNews, PaymentFailure,
+    PaymentStatus, QuestionPayment, ReportNews, ReportPayment, ReportPaymentOfDay, ResolveByExport,
 };
 pub use replacement::RestoredCluster;
 pub use rows::{ReportReading, ReportReadingWithLines, ReportRise, ReportVoidRow};
@@ -173,7 +173,10 @@ pub enum Command {
     // From here on: release 8.
     ReportPaymentOfDay(Box<ReportPaymentOfDay>),
     BeginAtProvider(Box<BeginAtProvider>),
+    // From here on: release 9.
     IfUnchanged(Box<IfUnchanged>),
+    ReportNews(Box<ReportNews>),
+    NoteCrossedNews(Box<NoteCrossedNews>),
 }
 
 /// The command of a form. The ledger refuses it if the invoice has another version than the form

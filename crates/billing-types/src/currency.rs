@@ -12,6 +12,9 @@ use crate::ids::OutOfBounds;
 pub struct Currency([u8; 3]);
 
 impl Currency {
+    /// ISO 4217's code for no currency. It marks money of which nobody has named the currency yet.
+    pub const UNKNOWN: Self = Self(*b"XXX");
+
     /// Parses a code in upper or lower case. Refuses one that is not on the list of active codes.
     pub fn new(code: &str) -> Result<Self, OutOfBounds> {
         let raised: [u8; 3] = code

@@ -35,9 +35,11 @@ use crate::order::{
 use crate::own_charge::{OwnAttempt, RefusedBegins, RunningHolder};
 use crate::own_invoice::OwnVersion;
 use crate::own_payment::{
-    EarlyNews, ReturnDates, TrackedPayment, UncheckedPayments, UnrecordedNews,
+    CrossedNews, EarlyNews, RefundPurpose, ReturnDates, TrackedPayment, UncheckedPayments,
+    UnrecordedNews,
 };
 use crate::row_question::{AwaitedVoidRow, Rise};
+use crate::time_range::TimeRange;
 
 type EncodeError = postcard::SerializerError<Infallible, Infallible>;
 
@@ -213,6 +215,24 @@ extension! {
         forms: u32 = 62, since 9;
         /// The newest payments whose holder has reported their failure. Only the search reads them.
         failed_ids: Vec<Reference> = 63, since 9;
+        /// The purposes that the merchant has stated with its refunds.
+        refund_purposes: Vec<(Reference, RefundPurpose)> = 64, since 9;
+        /// The news whose payment or reference belongs to one invoice, and which has named another.
+        crossed_news: Vec<CrossedNews> = 65, since 9;
+        /// When the ledger first heard of a return for an invoice whose debt is not stated.
+        early_return_at: WallTime = 66, since 9;
+        /// The invoice was paid when it refused another payer, and no person has checked that.
+        other_payer_refused: () = 67, since 9;
+    }
+}
+
+extension! {
+    /// The newer fields of news about a payment.
+    NewsExtension {
+        /// Set if the provider shows only a day.
+        day: TimeRange = 1, since 9;
+        /// For a refund.
+        purpose: RefundPurpose = 2, since 9;
     }
 }
 

@@ -138,6 +138,10 @@ pub enum ActionKind {
     VoidRow,
     /// The operator has said that an amount is still owed after a restore.
     StillOwed,
+    /// The operator has recorded a payment at the provider.
+    Charged,
+    /// The operator has made a paid or cancelled invoice due again.
+    Reopening,
 }
 
 impl ActionKind {
@@ -159,6 +163,8 @@ impl ActionKind {
             Self::Rise => "acceptance of a rise",
             Self::VoidRow => "answer about a void row",
             Self::StillOwed => "answer about a restore",
+            Self::Charged => "payment",
+            Self::Reopening => "reopening",
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::ids::{
 use crate::journal::Doubt;
 use crate::limits::OUTAGE_AFTER_UNKNOWN;
 pub use crate::look_up_ticket::LookUpTicket;
-use crate::own_payment::{ReturnDates, UnrecordedNews};
+use crate::own_payment::{CrossedNews, ReturnDates, UnrecordedNews};
 use crate::own_sum::OwnSum;
 use crate::rejection::Rejection;
 use crate::status::InvoiceStatus;
@@ -276,6 +276,8 @@ pub struct OwnChargeView {
     pub joined: Vec<(Reference, Reference)>,
     /// The news that is not recorded, and that no person has checked.
     pub unrecorded: Vec<UnrecordedNews>,
+    /// The news that has named another invoice too, and that no person has checked.
+    pub crossed: Vec<CrossedNews>,
     /// Each payment's entry whose date is assumed, with the provider's date of its present status.
     pub assumed_dates: Vec<(Reference, Option<WallTime>)>,
     pub return_dates: Vec<ReturnDates>,
@@ -306,6 +308,7 @@ impl OwnChargeView {
             questions: Vec::new(),
             joined: Vec::new(),
             unrecorded: Vec::new(),
+            crossed: Vec::new(),
             assumed_dates: Vec::new(),
             return_dates: Vec::new(),
             sum: None,

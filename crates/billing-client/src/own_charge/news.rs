@@ -124,6 +124,12 @@ impl PaymentNews {
         self
     }
 
+    /// Says what a refund was for, so that the cluster need not ask a person.
+    pub fn purpose(mut self, purpose: v1::RefundPurpose) -> Self {
+        self.0.set_purpose(purpose);
+        self
+    }
+
     /// Says when the payment got this status, by the provider's clock. It tells late news from a
     /// debit that is presented again. Without it, the cluster may have to ask a person.
     pub fn at(mut self, at: SystemTime) -> Self {
@@ -143,7 +149,7 @@ impl PaymentNews {
     }
 
     /// States that a person has just seen this status at the provider, so that it is newer than
-    /// all other news. Needs the role `operator` or `clerk`.
+    /// all other news, unless it has a date. Needs the role `operator` or `clerk`.
     pub fn checked(mut self) -> Self {
         self.0.checked = true;
         self

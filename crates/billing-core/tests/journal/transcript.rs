@@ -89,7 +89,9 @@ fn describe(command: &Command) -> String {
 
 fn action(action: &Action) -> String {
     let what = match action {
-        Action::Record { money, .. } => return format!("type {}", entry(&money.record)),
+        Action::Record { money, .. } | Action::RecordRefund { money, .. } => {
+            return format!("type {}", entry(&money.record));
+        }
         Action::Strike(strike) => format!("strike {}", strike.reference),
         Action::Cancel(_) => "cancel".to_owned(),
         Action::Resolve(_) => "keep".to_owned(),
@@ -120,6 +122,7 @@ fn action(action: &Action) -> String {
         Action::AnswerEntry { entry, .. } => format!("answer about {entry}"),
         Action::ResolveOn { .. } => "resolve with a date".to_owned(),
         Action::CheckLateReturn { .. } => "check late return".to_owned(),
+        Action::Keep { amount, .. } => format!("keep {amount}"),
         Action::GiveUp { amount, .. } => format!("give up {amount}"),
         Action::Reopen { amount, .. } => format!("reopen for {amount}"),
         Action::StateTotal { total, other, .. } => format!("state {total} with {other}"),

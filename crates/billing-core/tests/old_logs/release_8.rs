@@ -57,7 +57,7 @@ fn required_commands() -> Vec<String> {
             // Only earlier releases write these.
             Bootstrap BootstrapWithin FinishUpgrade SubmitInvoice
             // Newer than release 8.
-            IfUnchanged
+            IfUnchanged ReportNews NoteCrossedNews
         }
     );
     let actions = required!(Action,
@@ -70,13 +70,10 @@ fn required_commands() -> Vec<String> {
         };
         exempt {
             // It answers a question that only the upgrade from release 4 raises.
-            AcceptNewRules
-        }
-    );
+            AcceptNewRules Keep RecordRefund });
     let changes =
         required!(OwnChange, "own ChangeOwnInvoice" => { Cancel Retry Transfer CreditNote });
-    let answers =
-        required!(EntryAnswer, "own AnswerEntry" => { SameAs Stands Reversed NewsChecked });
+    let answers = required!(EntryAnswer, "own AnswerEntry" => { SameAs Stands Reversed NewsChecked }; exempt { ReversedOn });
     [commands, actions, changes, answers].concat()
 }
 

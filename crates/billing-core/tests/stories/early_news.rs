@@ -36,9 +36,14 @@ fn the_first_begin_sees_all_news_that_has_left_the_memory_meanwhile() {
             tell(&mut play, &[&format!("web tells inv P1 {status}")]);
         }
         let id = InvoiceId::new("inv").unwrap();
-        assert!(play.ledger.archived_number(&id).is_some(), "{news:?}");
-        assert!(play.ledger.counts().iter().all(|(_, count)| *count == 0));
-        assert!(play.view("inv").is_none());
+        // A return needs a person, so its invoice stays in memory.
+        if news.iter().any(|status| status.starts_with("returned")) {
+            assert_eq!(play.case("inv"), "question");
+        } else {
+            assert!(play.ledger.archived_number(&id).is_some(), "{news:?}");
+            assert!(play.ledger.counts().iter().all(|(_, count)| *count == 0));
+            assert!(play.view("inv").is_none());
+        }
         assert_eq!(
             play.ask(10 * DAY_MS, "ana asks inv of 80"),
             answer,

@@ -484,7 +484,7 @@ fn an_attempt_whose_payment_an_earlier_one_has_ends_without_a_charge() {
     check(&format!(
         "{PAYMENT_AT_EARLIER_ATTEMPT}
         3d  clerk resolves inv/2 not charged confirmed => REVIEW
-        3d  op resolves inv/1 charged P1            => PAID
+        3d  op confirms inv/1 P1             => PAID
         3d  balance of inv                          => PAID, owed 80, paid 80
     "
     ));
@@ -499,7 +499,7 @@ fn a_holder_or_a_person_claims_the_payment_that_an_earlier_attempt_has() {
         check(&format!(
             "{PAYMENT_AT_EARLIER_ATTEMPT}
             {claim}
-            3d  op resolves inv/2 charged P1       => PAID
+            3d  op confirms inv/2 P1        => PAID
             3d  balance of inv                     => PAID, owed 80, paid 80
             4d  web tells inv P1 returned R1 of 80 => needs a person: FAILED
             4d  case of inv                        => money_returned

@@ -30,6 +30,7 @@ mod lost_changes;
 mod months;
 mod next_calls;
 mod objects;
+mod one_path;
 mod operators;
 mod order_of_facts;
 mod order_of_news;

@@ -498,7 +498,7 @@ fn a_late_payment_stops_the_next_attempt_whose_holder_can_still_report() {
         361s  ben asks inv of 80 again                    => unknown: L.2.inv of ben, look up in 359000 ms
         362s  ben finishes inv/2 unsent token 2           => needs a person: REVIEW
         362s  step of inv                                 => ConfirmOrStrike 80, pay_1
-        363s  op resolves inv/1 charged pay_1             => PAID
+        363s  op confirms inv/1 pay_1              => PAID
     ",
     );
 }
@@ -540,7 +540,7 @@ fn two_ids_for_one_attempt_are_a_question_and_no_advice_to_refund() {
          7s  ben finishes two/1 charged id pay_2         => paid by pay_2
          8s  cyd finishes two/1 charged id pay_3         => needs a person: REVIEW
              alarm: two pay_3: charged a second time
-         9s  op resolves two/1 charged pay_3             => REVIEW
+         9s  op confirms two/1 pay_3              => REVIEW
         11s  op records refund re_1 of 80 from pay_3 on two dated 10s => PAID
     ",
     );
@@ -555,7 +555,7 @@ fn reports_that_contradict_a_payment_are_a_question() {
           1s  ben finishes sum/1 charged id pay_1         => paid by pay_1
           2s  ana finishes sum/1 charged of 85 token 1    => needs a person: REVIEW
               alarm: sum pay_1: charged under an attempt that was not open
-          3s  op resolves sum/1 charged pay_1             => PAID
+          3s  op confirms sum/1 pay_1              => PAID
           4s  ana finishes sum/1 charged of 85 token 1    => paid by pay_1
           5s  ana asks denied of 80                       => L.1.denied of 80 within 60000 ms, token 2
          40s  ben finishes denied/1 charged id pay_2      => paid by pay_2

@@ -342,7 +342,7 @@ fn a_success_after_a_return_is_a_question_and_permits_no_retry() {
          3d  op strikes P1#2 of inv               => FAILED
          4d  ben finishes inv/1 charged id P1     => needs a person: REVIEW
              alarm: inv P1#3: charged under an attempt that was not open
-         4d  clerk resolves inv/1 charged P1#3    => PAID
+         4d  clerk confirms inv/1 P1#3     => PAID
          4d  ben asks inv of 80                   => paid by P1
     ",
     );
@@ -392,7 +392,7 @@ fn an_attempt_that_is_open_again_ends_with_its_payment_that_was_recorded_again()
              2d  ana finishes inv/1 unknown token 1   => unknown: L.1.inv of ana, look up in 300000 ms
              3d  {answer}                             => REVIEW
              3d  ben asks inv of 80                   => needs a person: REVIEW
-             3d  op resolves inv/1 charged P1#2       => PAID
+             3d  op confirms inv/1 P1#2        => PAID
              3d  balance of inv                       => PAID, owed 80, paid 80
         "
         ));
@@ -400,14 +400,22 @@ fn an_attempt_that_is_open_again_ends_with_its_payment_that_was_recorded_again()
 }
 
 #[test]
-fn a_person_may_record_a_returned_payment_again() {
-    check_returned(
-        "
-         5d  clerk resolves inv/1 charged P1  => PAID
-         5d  clerk resolves inv/1 charged P1  => PAID
-         5d  balance of inv                   => PAID, owed 80, paid 80, disputed 80
-    ",
-    );
+fn a_persons_charged_for_a_returned_payment_asks_from_release_9() {
+    for (releases, status, balance) in [
+        ("7 until 8", "PAID", "owed 80, paid 80, disputed 80"),
+        ("9", "REVIEW", "owed 80, paid 80, disputed 80"),
+    ] {
+        check(&format!(
+            "from release {releases}
+             0s ana asks inv of 80 => L.1.inv of 80 within 60000 ms, token 1
+             0s ana finishes inv/1 pending id P1 expected 5d ended token 1 => pending: P1 of L.1.inv
+             1d web tells inv P1 succeeded dated 1d => paid by P1
+             2d web tells inv P1 returned R1 of 80 dated 2d => needs a person: FAILED
+             5d clerk resolves inv/1 charged P1 => {status}
+             6d clerk resolves inv/1 charged P1 => {status}
+             6d balance of inv => {status}, {balance}"
+        ));
+    }
 }
 
 #[test]
@@ -464,8 +472,9 @@ fn a_payment_in_question_that_is_presented_again_blocks_the_retry_after_its_stri
         ));
         check_debit(&format!(
             "{story}
-             9d  clerk resolves inv/1 charged P1  => PAID
-             9d  case of inv                      => finished"
+             9d clerk confirms inv/1 P1 => PAID
+             9d clerk resolves inv/1 charged P1 => PAID
+             9d case of inv => finished"
         ));
     }
 }
@@ -817,7 +826,7 @@ fn a_payment_id_of_another_invoice_is_asked_about_once() {
          1d  web tells inv P1 succeeded           => paid by P1
          1d  leader questions inv P1 beside old   => REVIEW
              alarm: inv P1: charged under an attempt that was not open
-         1d  clerk resolves inv/1 charged P1      => PAID
+         1d  clerk confirms inv/1 P1       => PAID
          1d  leader questions inv P1 beside old   => PAID
     ",
     );

@@ -169,7 +169,7 @@ fn another_customer_under_a_payment_stops_charges_and_asks() {
          1d  case of inv                           => invoice_changed
          2d  web tells inv P1 succeeded            => paid by P1; total 49
          2d  sum of inv                            => invoice_changed, open 0
-         2d  op resolves inv/1 charged P1          => PAID
+         2d  op confirms inv/1 P1           => PAID
          2d  sum of inv                            => finished, open 0
          3d  web tells inv P1 returned R1 of 49    => needs a person: FAILED; total 49
          3d  ben changes inv retry card-2          => needs a person: PENDING; 49 due
@@ -279,7 +279,7 @@ fn a_reversed_return_that_was_given_up_asks_whether_to_keep_it() {
              alarm: inv P1: charged although cancelled
          3d  step of inv                           => KeepOrRefund 49, P1
          3d  sum of inv                            => question, open -49, given up 49
-         4d  clerk resolves inv/1 charged P1 confirmed => PAID
+         4d  clerk keeps inv/1 P1 of 49 => PAID
          4d  sum of inv                            => finished, open 0
     ",
     );
@@ -397,8 +397,8 @@ fn to_confirm_a_questioned_payment_keeps_a_fee_owed() {
          3d  ben asks inv of 54 version 2       => needs a person: FAILED; total 54
          4d  web tells inv P1 succeeded of 49   => needs a person: REVIEW; total 54
              alarm: inv P1#2: charged under an attempt that was not open
-         5d  op resolves inv/1 charged P1#2     => FAILED
-         5d  op resolves inv/1 charged P1#2     => FAILED
+         5d  op confirms inv/1 P1#2      => FAILED
+         5d  op confirms inv/1 P1#2      => FAILED
          5d  sum of inv                         => money_returned, open 5
     ",
     );
@@ -452,7 +452,7 @@ fn a_payment_after_a_cancellation_that_may_be_a_repeat_asks_whether_to_keep_it()
              alarm: inv P2: charged although cancelled
          5d  step of inv                              => KeepOrRefund 19, P2
          5d  sum of inv                               => question, open -19, given up 19
-         6d  clerk resolves inv/3 charged P2 confirmed => PAID
+         6d  clerk keeps inv/3 P2 of 19 => PAID
          6d  sum of inv                               => finished, open 0
     ",
     );
@@ -549,12 +549,21 @@ const KEEPS: &str = "refused: confirmed must be set: this payment is confirmed a
 
 #[test]
 fn a_repeat_of_an_operators_report_gives_nothing_up_and_keeps_nothing() {
-    for (total, first, second, sum) in [
-        (54, "PAID", "PAID", "invoice_changed, open 5"),
-        (40, "REVIEW", KEEPS, "question, open -9, refund 9"),
+    for (releases, total, first, second, sum) in [
+        ("8", 54, "PAID", "PAID", "invoice_changed, open 5"),
+        (
+            "8 until 8",
+            40,
+            "REVIEW",
+            KEEPS,
+            "question, open -9, refund 9",
+        ),
+        ("9", 40, "REVIEW", "REVIEW", "question, open -9, refund 9"),
     ] {
-        check_running(&format!(
-            "1d  ben asks inv of {total} version 2 => pending: P1 of L.1.inv; total {total}
+        check_permitted(&format!(
+            "from release {releases}
+             0s  ana finishes inv/1 pending id P1 token 1 => pending: P1 of L.1.inv; total 49
+             1d  ben asks inv of {total} version 2 => pending: P1 of L.1.inv; total {total}
              2d  op resolves inv/1 charged P1      => {first}
              2d  op resolves inv/1 charged P1      => {second}
              2d  sum of inv                        => {sum}"

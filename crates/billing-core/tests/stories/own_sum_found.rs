@@ -21,7 +21,7 @@ fn a_kept_excess_that_a_higher_total_has_shrunk_covers_no_new_discount() {
     check_paid(
         "
          1d  ben asks inv of 40 version 2 => paid by P1; total 40
-         1d  clerk resolves inv/1 charged P1 confirmed => PAID
+         1d  clerk keeps inv/1 P1 of 9 => PAID
          2d  ben asks inv of 49 version 3 => paid by P1; total 49
          3d  ben asks inv of 40 version 4 => paid by P1; total 40
          3d  sum of inv                   => question, open -9, refund 9
@@ -34,7 +34,7 @@ fn the_return_of_a_kept_excess_leaves_the_invoice_paid() {
     check_paid(
         "
          1d  ben asks inv of 40 version 2 => paid by P1; total 40
-         1d  clerk resolves inv/1 charged P1 confirmed => PAID
+         1d  clerk keeps inv/1 P1 of 9 => PAID
          2d  web tells inv P1 returned R1 of 9 dated 47h => paid by P1; total 40
          2d  sum of inv                   => finished, open 0
     ",
@@ -71,7 +71,7 @@ fn a_cancellation_after_a_paid_invoice_was_reopened_asks() {
 fn a_payment_can_be_kept_right_after_its_confirmation() {
     check(
         "
-        from release 8
+        from release 8 until 8
          0s  ana changes inv cancel            => cancelled; 0 due
          1s  ana changes inv transfer T1 of 49 => needs a person: REVIEW; 0 due
              alarm: inv T1: charged although never submitted
@@ -94,7 +94,7 @@ fn keeping_a_payment_takes_back_a_waiver_above_the_total() {
          4d  ana changes inv cancel                       => cancelled; 0 due
          5d  web tells inv P1 reversed R1 dated 119h      => needs a person: REVIEW; total 20
              alarm: inv P1: charged although cancelled
-         6d  clerk resolves inv/1 charged P1 confirmed => REVIEW
+         6d  clerk keeps inv/1 P1 of 20 => REVIEW
          6d  sum of inv                                   => question, open -20, refund 20
     ",
     );

@@ -8,7 +8,7 @@ use crate::check::{Play, check};
 use crate::own_sum::check_permitted;
 
 /// Plays a story after the card payment P1 has paid version 1, which is 49.
-fn check_paid(story: &str) {
+pub fn check_paid(story: &str) {
     check_permitted(&format!(
         "from release 9
          0s  ana finishes inv/1 charged id P1 token 1 => paid by P1; total 49
@@ -66,6 +66,7 @@ fn an_invoice_stays_paid_and_listed_when_both_of_its_payments_are_refunded() {
     check_paid(
         "1d  web tells inv P2 succeeded of 49   => needs a person: REVIEW; total 49
              alarm: inv P2: charged a second time
+         1d  op confirms inv/1 P2               => REVIEW
          2d  web tells inv P1 refunded F1 of 49 => paid by P1; total 49
          2d  web tells inv P2 refunded F2 of 49 => paid by P1; total 49
          2d  sum of inv                         => invoice_changed, open 49",
@@ -84,7 +85,8 @@ fn money_after_the_ledgers_own_goodwill_asks_and_shows_no_sum_to_refund() {
         check_paid(&format!(
             "1d  web tells inv P1 refunded F1 of 49 => paid by P1; total 49
              2d  web tells inv P2 succeeded of 49   => needs a person: REVIEW; total 49
-                 alarm: inv P2: charged with another sum than invoiced
+                 alarm: inv P2: charged under an attempt that was not open
+             2d op confirms inv/1 P2 => REVIEW
              2d  step of inv                        => ExplainRefund 49, F1
              2d  sum of inv                         => question, open 0
              3d  op explains F1 on inv as {answer}
@@ -185,13 +187,13 @@ fn a_typed_return_waits_for_a_retry_as_a_webhooks_does() {
 }
 
 #[test]
-fn charged_gives_up_no_fee_and_keeps_no_excess_unasked() {
+fn charged_gives_up_no_fee_and_keeps_no_excess() {
     check_paid(
         "1d  ben asks inv of 54 version 2 => paid by P1; total 54
          1d  op resolves inv/1 charged P1 => PAID
          1d  sum of inv                   => invoice_changed, open 5
          2d  ben asks inv of 40 version 3 => paid by P1; total 40
-         2d  op resolves inv/1 charged P1 => refused: confirmed must be set: P1 is recorded already, and to confirm it keeps the 0.09 EUR that are too much
+         2d  op resolves inv/1 charged P1 => REVIEW
          2d  sum of inv                   => question, open -9, refund 9",
     );
 }
@@ -203,7 +205,7 @@ fn another_customer_hears_paid_only_once_a_person_has_accepted_the_payment() {
          1d  gym asks inv of 120 to cus-2 version 1 => other customer_id; needs a person: PAID; total 49
          2d  ben asks inv of 49 to cus-2 version 3 => other customer_id; needs a person: PAID; total 49
          2d  sum of inv                            => invoice_changed, open 0
-         3d  op resolves inv/1 charged P1          => PAID
+         3d  op confirms inv/1 P1           => PAID
          3d  ben asks inv of 49 to cus-2 version 3 => paid by P1; total 49",
     );
 }

@@ -242,7 +242,7 @@ fn a_second_refund_counts_once_the_provider_has_shown_the_typed_one() {
 #[test]
 fn a_win_that_was_also_reported_as_a_success_shows_no_refund() {
     let mut play = paid();
-    let confirmed = "op resolves inv/1 charged P1#2";
+    let confirmed = "op confirms inv/1 P1#2";
     tell(
         &mut play,
         &[RETURNED, "web tells inv P1 succeeded dated 4d", confirmed],

@@ -13,20 +13,23 @@ const LOST: &str = "FAILED, owed 80, disputed 80, due 80; money_returned";
 
 #[test]
 fn a_second_id_adds_no_money_until_a_person_says_that_it_is_another_payment() {
-    for answer in [
-        "clerk judges C1 on inv is standing",
-        "op resolves inv/1 charged C1",
-    ] {
-        let mut play = paid();
-        tell(&mut play, &[SECOND, SECOND, "op resolves inv/1 charged P1"]);
-        assert_eq!(end(&play), ASKED);
-        assert_eq!(play.questions("inv"), "C1 SecondId");
-        assert_eq!(play.movements("inv"), "day 0: 80");
-        tell(&mut play, &[answer, SECOND]);
-        let overpaid = "REVIEW, owed 80, paid 160, to refund 80; question";
-        assert_eq!(end(&play), overpaid);
-        assert_eq!(play.movements("inv"), "day 0: 160");
-    }
+    let mut play = paid();
+    tell(
+        &mut play,
+        &[
+            SECOND,
+            SECOND,
+            "op resolves inv/1 charged P1",
+            "op resolves inv/1 charged C1",
+        ],
+    );
+    assert_eq!(end(&play), ASKED);
+    assert_eq!(play.questions("inv"), "C1 SecondId");
+    assert_eq!(play.movements("inv"), "day 0: 80");
+    tell(&mut play, &["clerk judges C1 on inv is standing", SECOND]);
+    let overpaid = "REVIEW, owed 80, paid 160, to refund 80; question";
+    assert_eq!(end(&play), overpaid);
+    assert_eq!(play.movements("inv"), "day 0: 160");
 }
 
 #[test]
@@ -63,7 +66,7 @@ fn ids_without_a_reference_can_be_joined_in_either_direction() {
 fn a_refund_under_an_unknown_id_shows_no_sum_to_refund() {
     let mut play = paid();
     tell(&mut play, &["web tells inv C1 refunded F1 of 30 dated 2d"]);
-    assert_eq!(play.questions("inv"), "P1 MayHaveOtherId");
+    assert_eq!(play.questions("inv"), "C1 MayHaveOtherId");
     assert!(!end(&play).contains("to refund"), "{}", end(&play));
 }
 

@@ -2,7 +2,9 @@
 
 use super::conditions::{find_part, refunded_part};
 use crate::audience::Audience;
-use crate::choices::{Action, Amount, Confirmation, Event, RefundRoute, Standing, Statement};
+use crate::choices::{
+    Action, Amount, ConfirmCall, Confirmation, Event, RefundRoute, Standing, Statement,
+};
 use crate::text::{decimal, quoted};
 
 const RECONCILE: &str = "billing-worker reconcile --fix --since 30d";
@@ -98,7 +100,22 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
             invoice,
             entry,
             purpose,
-        } => confirm(invoice, entry, *purpose),
+            call,
+        } => {
+            let command = match call {
+                ConfirmCall::Resolve => format!(
+                    "{} --charged {} --evidence TEXT",
+                    command("charge resolve", invoice),
+                    quoted(entry)
+                ),
+                ConfirmCall::Stands => answer(invoice, &format!("--stands {}", quoted(entry))),
+                ConfirmCall::Keep(amount) => answer(
+                    invoice,
+                    &format!("--keep {} {}", quoted(entry), sum(amount)),
+                ),
+            };
+            format!("{}: {command}", confirmation(*purpose))
+        }
         Action::Strike {
             invoice,
             entry,
@@ -350,18 +367,13 @@ fn repeat_call(is_needed: bool) -> &'static str {
     }
 }
 
-fn confirm(invoice: &str, entry: &str, purpose: Confirmation) -> String {
-    let verb = match purpose {
+fn confirmation(purpose: Confirmation) -> &'static str {
+    match purpose {
         Confirmation::Belongs => "confirm it",
         Confirmation::KeepsOverpayment => "keep the money, but only if all of it was owed",
         Confirmation::KeepsPayment => "keep the money",
         Confirmation::KeepsPayer => "leave the money where it is",
-    };
-    format!(
-        "{verb}: {} --charged {} --evidence TEXT",
-        command("charge resolve", invoice),
-        quoted(entry)
-    )
+    }
 }
 
 /// Without `is_harmless`, the operator gets no command to copy, and must read the help first.

@@ -4,7 +4,7 @@ use billing_proto::v1::{EntryKind, VoidReason};
 use billing_types::Owner;
 
 use super::vocabulary::{
-    Action, Choice, Condition, Confirmation, Receipt, ReceiptName, Statement, Warning,
+    Action, Choice, Condition, ConfirmCall, Confirmation, Receipt, ReceiptName, Statement, Warning,
 };
 use crate::facts::{EntryFacts, InvoiceFacts};
 
@@ -49,10 +49,23 @@ pub(super) fn known_payments(state: &InvoiceFacts) -> Vec<Receipt> {
 }
 
 pub(super) fn confirm(state: &InvoiceFacts, entry: &str, purpose: Confirmation) -> Action {
+    let excess = state.step().unwrap_or_default().amount;
+    let call = match purpose {
+        _ if !state.has_own_charges() => ConfirmCall::Resolve,
+        Confirmation::Belongs | Confirmation::KeepsPayer => ConfirmCall::Stands,
+        Confirmation::KeepsOverpayment => ConfirmCall::Keep(excess),
+        Confirmation::KeepsPayment => {
+            let left = state
+                .entry(entry)
+                .map_or(0, |payment| state.kept_minor(payment));
+            ConfirmCall::Keep(excess.min(left.min(state.given_up_minor()).unsigned_abs()))
+        }
+    };
     Action::Confirm {
         invoice: id(state),
         entry: entry.to_owned(),
         purpose,
+        call,
     }
 }
 

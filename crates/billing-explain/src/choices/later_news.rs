@@ -5,7 +5,8 @@ use billing_proto::v1::{self, ActionKind, EntryKind, VoidReason};
 use billing_types::limits::ENTRIES_MAX;
 
 use super::common::{
-    id, join_if_repeat, join_if_same, known_payments, receipt, strike_if_no_money,
+    id, join_if_repeat, join_if_same, known_payments, receipt, strike_if_misplaced,
+    strike_if_no_money,
 };
 use super::vocabulary::{Action, Choice, Condition, Standing, Warning};
 use crate::facts::{EntryFacts, InvoiceFacts, StepFacts};
@@ -115,6 +116,9 @@ pub(super) fn unrecorded(state: &InvoiceFacts, news: &v1::UnrecordedNews) -> Vec
         invoice: id(state),
         id: news.id.clone(),
     });
+    if !news.other_invoice_id.is_empty() {
+        return crossed(state, news).into_iter().chain([check]).collect();
+    }
     if !matches!(news.kind(), EntryKind::Dispute | EntryKind::Refund) {
         let reversals = state
             .money_back()
@@ -126,6 +130,28 @@ pub(super) fn unrecorded(state: &InvoiceFacts, news: &v1::UnrecordedNews) -> Vec
     }
     let mut choices = record_money_back(state, news);
     choices.push(check);
+    choices
+}
+
+/// Returns the choices that put news with two invoices right on this one.
+fn crossed(state: &InvoiceFacts, news: &v1::UnrecordedNews) -> Vec<Choice> {
+    let Some(payment) = state.payment_of_news(news) else {
+        let recorded = known_payments(state);
+        let record = Action::RecordTransfers { invoice: id(state) };
+        return vec![Choice::new(
+            Condition::PaymentUnrecorded { recorded },
+            record,
+        )];
+    };
+    let mut choices = Vec::new();
+    if !payment.own {
+        choices.push(strike_if_misplaced(state, payment.id.as_str()));
+    }
+    for kind in [EntryKind::Dispute, EntryKind::Refund] {
+        let mut back = news.clone();
+        back.set_kind(kind);
+        choices.extend(record_money_back(state, &back));
+    }
     choices
 }
 

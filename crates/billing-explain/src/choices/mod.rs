@@ -22,8 +22,8 @@ mod vocabulary;
 pub(crate) use refunds::risk_of_refund;
 pub use rows::void_row;
 pub use vocabulary::{
-    Action, Amount, Choice, Condition, Confirmation, Event, Receipt, ReceiptName, RefundRoute,
-    Standing, Statement, Warning,
+    Action, Amount, Choice, Condition, ConfirmCall, Confirmation, Event, Receipt, ReceiptName,
+    RefundRoute, Standing, Statement, Warning,
 };
 
 use crate::cause::Cause;

@@ -268,11 +268,12 @@ pub enum Action {
         invoice: String,
     },
 
-    /// Confirms a recorded entry. All purposes are one call, `ResolveCharge`.
+    /// Confirms a recorded entry.
     Confirm {
         invoice: String,
         entry: String,
         purpose: Confirmation,
+        call: ConfirmCall,
     },
     /// Takes the entry out of the balance, which moves no money.
     Strike {
@@ -505,6 +506,17 @@ pub enum Confirmation {
     KeepsPayment,
     /// The money stays with its customer and currency, although the highest version has others.
     KeepsPayer,
+}
+
+/// The call that makes an [`Action::Confirm`].
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum ConfirmCall {
+    /// `ResolveCharge`, for every purpose on a worker's invoice.
+    Resolve,
+    /// The answer that the entry stands.
+    Stands,
+    /// The decision to keep this amount.
+    Keep(u64),
 }
 
 /// What [`Action::LetStand`] says of its entry. All are one answer to the ledger.

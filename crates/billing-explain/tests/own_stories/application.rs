@@ -51,8 +51,13 @@ impl Application {
         }
     }
 
-    fn begin(&mut self, setup: Setup, version: &Version, amount: i64) -> Command {
+    pub fn next_request(&mut self) -> RequestId {
         self.requests += 1;
+        RequestId::new(self.requests.to_be_bytes())
+    }
+
+    fn begin(&mut self, setup: Setup, version: &Version, amount: i64) -> Command {
+        let request = self.next_request();
         let valid_for = |ms| ValidForMs::new(ms).expect("in bounds");
         let begin = BeginOwnCharge {
             invoice: invoice_id(),
@@ -60,7 +65,7 @@ impl Application {
             total: minor(version.total),
             currency: euro(),
             amount: minor(amount),
-            request: RequestId::new(self.requests.to_be_bytes()),
+            request,
             is_repeat: false,
             lease: OwnLease::New {
                 holder: HolderId::new("app").expect("a word"),
@@ -349,22 +354,26 @@ impl World {
                 self.books.late_cancellation = Some(LateCancellation::Meant);
             } else {
                 self.books.give_up_rest();
-            }
-        }
-    }
+ // News counts only from the first call, so the shop has given up what the checkout has brought.
+ if !self.application.has_called {
+   let payments = self.books.real(Kind::Payment).filter(|payment| payment.is_reported);
+   let early: i64 = payments.map(|payment| self.books.left(&payment.id)).sum();
+   self.books.given_up = (self.books.given_up + early).min(self.books.billed(View::Real));
+ }
+ } } }
 
-    /// The application waits for the webhooks of all refunds first, because billingd does not make a
-    /// refund happen only once.
-    pub fn refund_as_shown(&mut self) {
+    /// The application waits for the webhooks of all earlier refunds first.
+    pub fn refund_as_shown(&mut self, times: usize) {
         let amount = self
             .node
             .own_invoice()
             .map_or(0, |invoice| to_refund(&invoice));
-        if amount > 0
-            && !self.books.has_unreported_refund()
-            && let Some(payment) = self.refundable(amount)
-        {
-            self.refund(&payment, amount, true);
+        if amount > 0 && !self.books.has_unreported_refund() {
+            for _ in 0..times {
+                if let Some(payment) = self.refundable(amount) {
+                    self.refund(&payment, amount, true);
+                }
+            }
         }
     }
 

@@ -12,6 +12,8 @@ pub enum Kind {
     ShareGiven,
     Return,
     Refund,
+    /// A payment in another currency, or its refund. No sum has it.
+    Foreign,
 }
 
 /// Which entries a sum counts.
@@ -34,7 +36,7 @@ pub struct Entry {
     pub source: Option<String>,
     /// False for a slip, and after a reversal.
     pub is_real: bool,
-    is_reported: bool,
+        pub is_reported: bool,
     /// billingd was told of its reversal, strike or undo.
     is_withdrawn: bool,
     /// For a refund: the overpayment that the shop has meant to return. Negative: money was missing.
@@ -83,6 +85,8 @@ pub struct Books {
     pub given_up: i64,
     /// From release 9, a lower total or a credit note first lowers what is due.
     pub lowers_due_first: bool,
+    /// A person has typed a return, and nobody has asked for a new charge since.
+    pub awaits_retry: bool,
 }
 
 impl Books {
@@ -174,6 +178,12 @@ impl Books {
     pub fn has_money_back(&self) -> bool {
         let mut entries = self.entries.iter();
         entries.any(|entry| matches!(entry.kind, Kind::Return | Kind::Refund))
+    }
+
+    /// Returns a payment in another currency that the shop still has.
+    pub fn foreign_money(&self) -> Option<&Entry> {
+        let mut entries = self.real(Kind::Foreign);
+        entries.find(|entry| entry.source.is_none() && self.left(&entry.id) > 0)
     }
 
     pub fn has_unreported_refund(&self) -> bool {

@@ -7,7 +7,9 @@ use billing_core::{
     Charged, Command, Detail, EntryAnswer, EntryKind, IdempotencyKey, PaymentStatus, Rejection,
     Reply, ReportPayment, Resolution, ResolveCharge, RetryInvoice,
 };
-use billing_explain::choices::{Action, Amount, Condition, Confirmation, Receipt, choices};
+use billing_explain::choices::{
+    Action, Amount, Condition, ConfirmCall, Confirmation, Receipt, choices,
+};
 use billing_explain::facts::InvoiceFacts;
 use billing_proto::v1::{ActionKind, PersonReason};
 
@@ -62,7 +64,11 @@ impl World {
     fn is_true(&self, condition: &Condition, decision: Decision) -> Verdict<bool> {
         let books = &self.books;
         let open = books.open(View::Real);
-        let is_real = |id: &str| books.entry(id).is_some_and(|entry| entry.is_real);
+        let is_real = |id: &str| {
+            books
+                .entry(self.id_in_books(id))
+                .is_some_and(|entry| entry.is_real)
+        };
         let status = |id: &str| self.provider.payment(id).map(|payment| payment.status);
         Ok(match condition {
             Condition::Always => true,
@@ -81,11 +87,11 @@ impl World {
             Condition::HolderMaySend { for_ms, .. } => {
                 *for_ms > 0 || self.application.late_report.is_some()
             }
-            // This provider has one id for a payment, and presents no debit again.
+            // This provider presents no debit again.
             Condition::NotCollectedAgain { .. } => true,
             Condition::SamePayment { entry, others } => {
-                let first = entry.id.split_once('#').map(|(first, _)| first);
-                others.iter().any(|other| Some(other.id.as_str()) == first)
+                let same = self.same_payment_as(&entry.id);
+                others.iter().any(|other| Some(&other.id) == same.as_ref())
             }
             Condition::CollectedAgain
             | Condition::OtherLacksMoneyBack { .. }
@@ -97,7 +103,10 @@ impl World {
             Condition::WasCollected { payment } => is_real(&payment.id),
             Condition::Reversed { entry } => !is_real(&entry.id),
             Condition::EntryAmountDiffers { entry } => {
-                books.entry(&entry.id).map(|real| real.amount) != Some(entry.amount.cast_signed())
+                books
+                    .entry(self.id_in_books(&entry.id))
+                    .map(|real| real.amount)
+                    != Some(entry.amount.cast_signed())
             }
             Condition::RefundUnrecorded { recorded } => books
                 .real(Kind::Refund)
@@ -106,7 +115,13 @@ impl World {
                 .real(Kind::Transfer)
                 .any(|transfer| !recorded.contains(&transfer.id)),
 
-            Condition::PaidTooMuch => open < 0,
+            Condition::PaidTooMuch => {
+                let step = self.node.facts().step().unwrap_or_default();
+                open < 0
+                    || books
+                        .foreign_money()
+                        .is_some_and(|money| money.id == step.entry_id())
+            }
             Condition::StillOwed { amount } => open >= amount.cast_signed(),
             Condition::AnythingOwed => open > 0,
             Condition::DebtDiffers { stated } => books.total != stated.cast_signed(),
@@ -135,10 +150,35 @@ impl World {
         })
     }
 
+    /// Returns the other entry that this one's payment has in billingd.
+    fn same_payment_as(&self, entry: &str) -> Option<String> {
+        if let Some((first, _)) = entry.split_once('#') {
+            return Some(first.to_owned());
+        }
+        let payment = self.provider.payment(entry)?;
+        let other = if payment.id == entry {
+            payment.second_id.as_ref()?
+        } else {
+            &payment.id
+        };
+        Some(other.clone())
+    }
+
+    /// Returns the id under which the shop's books have this entry.
+    fn id_in_books<'a>(&'a self, entry: &'a str) -> &'a str {
+        self.provider
+            .payment(entry)
+            .map_or(entry, |payment| &payment.id)
+    }
+
     /// Returns a payment that has succeeded, and is none of these.
     fn unrecorded(&self, recorded: &[Receipt]) -> Option<&Payment> {
         let mut payments = self.provider.with_status(Outcome::Succeeds);
-        payments.find(|payment| recorded.iter().all(|known| known.id != payment.id))
+        payments.find(|payment| {
+            recorded
+                .iter()
+                .all(|known| self.id_in_books(&known.id) != payment.id)
+        })
     }
 
     /// Takes an action that only records what the provider shows, or else decides about money.
@@ -195,12 +235,13 @@ impl World {
                 self.answer_entry(entry, EntryAnswer::Reversed)
             }
             Action::JoinPayments { entry, .. } => {
-                let (first, _) = entry
-                    .split_once('#')
-                    .expect("a payment that is recorded again");
-                self.answer_entry(entry, EntryAnswer::SameAs(reference(first)))
+                let same = self
+                    .same_payment_as(entry)
+                    .expect("a payment with two entries");
+                self.answer_entry(entry, EntryAnswer::SameAs(reference(&same)))
             }
-            Action::LetStand { entry, .. } => self.answer_entry(entry, EntryAnswer::Stands),
+            Action::CheckNews { id, .. } => self.answer_entry(id, EntryAnswer::NewsChecked),
+ Action::LetStand { entry, .. } => self.answer_entry(entry, EntryAnswer::Stands),
             Action::RecordRefunds { .. }
             | Action::RecordEntries { .. }
             | Action::RecordTransfers { .. }
@@ -266,10 +307,19 @@ impl World {
             Action::Refund {
                 payment, amount, ..
             } => return self.refund_as_advised(payment, *amount),
-            Action::Confirm { entry, purpose, .. } if *purpose == Confirmation::KeepsPayment => {
-                return self.keep(entry);
+            Action::Confirm {
+                entry,
+                purpose,
+                call,
+                ..
+            } => {
+                let result = self.confirm(entry, *call);
+                if *purpose == Confirmation::KeepsPayment {
+                    accepted(result)?;
+                    return Ok(self.note_kept());
+                }
+                result
             }
-            Action::Confirm { entry, .. } => self.resolve_charged(entry),
             Action::StateDebt { .. } => {
                 self.node
                     .submit(INVOICE, facts.customer_id(), self.books.total)
@@ -291,6 +341,7 @@ impl World {
             }
             Action::Cancel { .. } => self.cancel_by_clerk(),
             Action::Requeue { .. } => {
+                self.books.awaits_retry = false;
                 self.node
                     .send(Command::RequeueInvoice(ledger::RequeueInvoice {
                         invoice: invoice_id(),
@@ -317,17 +368,27 @@ impl World {
     }
 
     fn refund_as_advised(&mut self, payment: &str, advised: Amount) -> Verdict<Next> {
+        if self
+            .books
+            .entry(payment)
+            .is_some_and(|entry| entry.kind == Kind::Foreign)
+        {
+            self.refund_foreign(payment);
+            self.deliver_all();
+            return Ok(Next::ReadsAgain);
+        }
+        let in_books = self.id_in_books(payment).to_owned();
         let excess = -self.books.open(View::Real);
         let amount = match advised {
             Amount::Exact(amount) => amount.cast_signed(),
             Amount::AtMost(most) => excess.min(most.cast_signed()),
             Amount::FromBooks => excess,
         };
-        let left = self.books.left(payment);
+        let left = self.books.left(&in_books);
         Demand::RefundsOnlyTheExcess.require((1..=excess.min(left)).contains(&amount), || {
             format!("{amount} are to go back, {excess} are too much, and {payment} has {left}")
         })?;
-        let id = self.refund(payment, amount, true);
+        let id = self.refund(&in_books, amount, true);
         self.books.note_reported(&id);
         let payment = reference(payment);
         accepted(
@@ -356,6 +417,7 @@ impl World {
                     Decision::GiveUp => self.cancel_by_clerk(),
                     Decision::AskForTransfer => return Ok(self.get_transfer()),
                     Decision::Collect | Decision::CollectHalf => {
+                        self.books.awaits_retry = false;
                         self.application.is_finished = false;
                         self.node.send(Command::RetryInvoice(RetryInvoice {
                             invoice,
@@ -395,15 +457,37 @@ impl World {
 
     /// The merchant keeps money that it had given up. It agrees to any part of the excess, because
     /// billingd may ask about each payment on its own.
-    fn keep(&mut self, payment: &str) -> Verdict<Next> {
-        accepted(self.resolve_charged(payment))?;
+    fn note_kept(&mut self) -> Next {
         let books = &mut self.books;
         books.late_cancellation = None;
         let excess = books.held(View::Real) - books.owed(View::Real);
         let least = (books.given_up - excess).max(0);
         let shown = self.node.facts().own_sum().map(|sum| sum.given_up_minor);
         books.given_up = shown.unwrap_or(least).max(least).min(books.given_up);
-        Ok(Next::ReadsAgain)
+        Next::ReadsAgain
+    }
+
+    /// Before release 9, "charged" is the only way to confirm or to keep a payment.
+    fn confirm(&mut self, entry: &str, call: ConfirmCall) -> Result<Reply, Rejection> {
+        match call {
+            ConfirmCall::Stands if self.takes_rare_steps() => {
+                self.answer_entry(entry, EntryAnswer::Stands)
+            }
+            ConfirmCall::Keep(amount) if self.takes_rare_steps() => {
+                self.node.send(Command::Act(Box::new(ledger::Act {
+                    action: ledger::Action::Keep {
+                        invoice: invoice_id(),
+                        payment: reference(entry),
+                        amount: minor(amount.cast_signed()),
+                    },
+                    version: None,
+                    confirmed: true,
+                })))
+            }
+            ConfirmCall::Resolve | ConfirmCall::Stands | ConfirmCall::Keep(_) => {
+                self.resolve_charged(entry)
+            }
+        }
     }
 
     fn cancel_by_clerk(&mut self) -> Result<Reply, Rejection> {
@@ -414,6 +498,7 @@ impl World {
 
     fn reopen(&mut self, amount: i64) -> Result<Reply, Rejection> {
         self.books.was_reopened = true;
+        self.books.awaits_retry = false;
         self.books.late_cancellation = None;
         self.books.is_cancelled = false;
         self.application.is_finished = false;
@@ -424,12 +509,14 @@ impl World {
         })
     }
 
-    /// `billingctl charge resolve --charged`, which also confirms an entry.
+    /// `billingctl charge resolve --charged`.
     fn resolve_charged(&mut self, id: &str) -> Result<Reply, Rejection> {
         self.books.note_reported(id);
         let first_key = || IdempotencyKey::parse(&format!("L.1.{INVOICE}")).expect("a key");
         let payment = self.provider.payment(id);
-        let key = payment.map_or_else(first_key, |payment| payment.key.clone());
+        let key = payment
+            .and_then(|payment| payment.key.clone())
+            .unwrap_or_else(first_key);
         let charged = Charged {
             reference: reference(id),
             amount: None,

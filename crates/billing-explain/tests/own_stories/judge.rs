@@ -77,7 +77,7 @@ impl World {
 
     /// Judges a new request to the provider.
     pub fn judge_request(&self, amount: i64) -> Verdict {
-        let most = if self.books.is_cancelled {
+        let most = if self.books.is_cancelled || self.books.awaits_retry {
             0
         } else {
             self.chargeable()
@@ -116,6 +116,10 @@ impl World {
             format!("{open} are open, and billingd tells nobody")
         })?;
 
+        Demand::WrongMoneyIsListed.require(
+            self.books.foreign_money().is_none() || self.is_listed(),
+            || "the shop has money in another currency, and billingd tells nobody".to_owned(),
+        )?;
         let excess = (-open).max(0);
         let for_application = to_refund(&invoice);
         Demand::RefundsOnlyTheExcess.require([0, excess].contains(&for_application), || {

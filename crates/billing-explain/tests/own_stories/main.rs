@@ -21,6 +21,7 @@ mod clerk;
 mod judge;
 mod node;
 mod provider;
+mod restore;
 mod slips;
 mod story;
 mod table;
@@ -36,9 +37,9 @@ use world::World;
 
 const STORIES: u64 = 300;
 /// These have found faults that few stories reach.
-const KEPT_SEEDS: [u64; 14] = [
+const KEPT_SEEDS: [u64; 15] = [
     10_267, 12_262, 13_463, 13_730, 24_947, 35_768, 36_284, 333_714, 707_719, 708_749, 708_781,
-    723_217, 726_349, 729_000,
+    723_217, 726_349, 727_857, 729_000,
 ];
 const THREADS_MAX: usize = 4;
 /// For each demand.
@@ -96,11 +97,15 @@ fn the_money_is_right_or_listed_and_the_advice_empties_the_list() {
 #[test]
 fn the_stories_that_have_found_rare_faults_hold() {
     for seed in KEPT_SEEDS {
-        assert_eq!(
-            play(seed).broken,
-            None,
-            "OWN_FIRST_SEED={seed} OWN_STORIES=1"
-        );
+        let story = Story::draw_without_rare_steps(seed);
+        if let Some(demand) = broken_by(&story, RELEASE) {
+            print_failure(
+                demand,
+                seed,
+                &story.shrink(|story| broken_by(story, RELEASE) == Some(demand)),
+            );
+            panic!("seed {seed} breaks {demand:?}");
+        }
     }
 }
 
@@ -108,7 +113,7 @@ fn the_stories_that_have_found_rare_faults_hold() {
 fn the_judge_finds_wrong_money_and_wrong_refunds_in_release_7() {
     let mut unseen = BTreeSet::from([Demand::WrongMoneyIsListed, Demand::RefundsOnlyTheExcess]);
     for seed in 1..=STORIES {
-        if let Some(demand) = broken_by(&Story::draw(seed), ONE_SUM - 1) {
+        if let Some(demand) = broken_by(&Story::draw_without_rare_steps(seed), ONE_SUM - 1) {
             unseen.remove(&demand);
         }
         if unseen.is_empty() {
@@ -184,14 +189,18 @@ fn print_shrunk(demand: Demand, seeds: &[u64]) {
         .collect();
     shrunk.sort_by_key(|(_, story)| story.steps.len());
     for (seed, story) in shrunk {
-        let mut world = World::new(&story, RELEASE);
-        world.transcript = Some(Vec::new());
-        let violation = world.play(&story.steps).expect_err("the same story");
-        println!("\n{story:?}");
-        println!("{}", world.transcript.unwrap_or_default().join("\n"));
-        println!("{demand:?}: {}", violation.detail);
-        println!(
-            "repeat with: OWN_FIRST_SEED={seed} OWN_STORIES=1 cargo test -p billing-explain --test own_stories"
-        );
+        print_failure(demand, seed, &story);
     }
+}
+
+fn print_failure(demand: Demand, seed: u64, story: &Story) {
+    let mut world = World::new(story, RELEASE);
+    world.transcript = Some(Vec::new());
+    let violation = world.play(&story.steps).expect_err("the same story");
+    println!("\n{story:?}");
+    println!("{}", world.transcript.unwrap_or_default().join("\n"));
+    println!("{demand:?}: {}", violation.detail);
+    println!(
+        "repeat with: OWN_FIRST_SEED={seed} OWN_STORIES=1 cargo test -p billing-explain --test own_stories"
+    );
 }

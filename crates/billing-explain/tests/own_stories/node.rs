@@ -3,6 +3,7 @@
 use std::cell::OnceCell;
 use std::rc::Rc;
 
+use billing_core::own_payment::RefundPurpose;
 use billing_core::*;
 use billing_explain::facts::InvoiceFacts;
 
@@ -22,6 +23,8 @@ pub struct Node {
     pub release: u32,
     /// What an application has made of the events.
     pub table: Table,
+    /// The commands that the ledger has accepted since the backup. None: there is no backup.
+    pub since_backup: Option<Vec<Command>>,
     now_ms: u64,
     /// The invoice since the last command. Building it takes most of a run's time.
     facts: OnceCell<Rc<InvoiceFacts>>,
@@ -33,6 +36,7 @@ impl Node {
             ledger: Ledger::new(Config::default()),
             release,
             table: Table::default(),
+            since_backup: None,
             now_ms: 0,
             facts: OnceCell::new(),
         };
@@ -82,7 +86,37 @@ impl Node {
         }
         self.facts.take();
         assert_eq!(applied.failed_self_checks, []);
-        applied.results.remove(0)
+        let result = applied.results.remove(0);
+        if let Some(commands) = self.since_backup.as_mut().filter(|_| result.is_ok()) {
+            let [(_, command)] = batch;
+            commands.push(command);
+        }
+        result
+    }
+
+    /// Goes on with the ledger of a backup. Time does not go back.
+    pub fn start_from(&mut self, backup: Self) {
+        *self = Self {
+            now_ms: self.now_ms,
+            facts: OnceCell::new(),
+            ..backup
+        };
+    }
+
+    pub fn report(
+        &mut self,
+        news: ReportPayment,
+        purpose: Option<RefundPurpose>,
+    ) -> Result<Reply, Rejection> {
+        if purpose.is_none() {
+            return self.send(Command::ReportPayment(Box::new(news)));
+        }
+        let mut extension = extension::NewsExtension::default();
+        extension.purpose = purpose;
+        self.send(Command::ReportNews(Box::new(ReportNews {
+            news,
+            extension,
+        })))
     }
 
     /// Does what the leader does every few seconds, for the needs that time alone causes.
@@ -156,6 +190,10 @@ impl Node {
             amount: Some(minor(amount)),
             ..RecordEntry::new(&invoice, &reference(id), kind)
         };
+        self.type_entry(record)
+    }
+
+    pub fn type_entry(&mut self, record: RecordEntry) -> Result<Reply, Rejection> {
         self.act(Action::Record {
             money: RecordMoney {
                 record,
@@ -200,7 +238,11 @@ impl Node {
             invoice: invoice_id(),
             reason: None,
         };
-        self.act(Action::Cancel(CancelDebt::from(&cancel)))
+        self.send(Command::Act(Box::new(Act {
+            action: Action::Cancel(CancelDebt::from(&cancel)),
+            version: None,
+            confirmed: true,
+        })))
     }
 
     /// An operator states a debt.

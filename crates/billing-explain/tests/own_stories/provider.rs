@@ -1,5 +1,6 @@
 //! The provider and the bank: the payments, and the news that is on its way to billingd.
 
+use billing_core::own_payment::RefundPurpose;
 use billing_core::*;
 
 use crate::books::{Kind, View};
@@ -11,14 +12,21 @@ use crate::world::World;
 #[derive(Clone)]
 pub struct Payment {
     pub id: String,
-    pub key: IdempotencyKey,
+    /// None: the customer has made it at the checkout.
+    pub key: Option<IdempotencyKey>,
+    /// The id by which webhooks name it, if that is not `id`.
+    pub second_id: Option<String>,
     pub amount: i64,
-    pub status: Outcome,
+ pub status: Outcome,
+ /// When it has got that status.
+ pub at: WallTime,
 }
 
 #[derive(Clone)]
 pub enum News {
-    Webhook(Box<ReportPayment>),
+    Webhook(Box<ReportPayment>, Option<RefundPurpose>),
+    /// A return that a clerk types.
+    TypedReturn(Box<RecordEntry>),
     /// A line of the bank's statement, which the application records.
     Transfer(OwnEntry),
     /// The customer says that a part of a transfer is for the other invoice. This is the share's id.
@@ -36,11 +44,14 @@ pub struct Provider {
 
 impl Provider {
     pub fn payment(&self, id: &str) -> Option<&Payment> {
-        self.payments.iter().find(|payment| payment.id == id)
+        let mut payments = self.payments.iter();
+        payments.find(|payment| payment.id == id || payment.second_id.as_deref() == Some(id))
     }
 
     pub fn with_key(&self, key: &IdempotencyKey) -> Option<&Payment> {
-        self.payments.iter().find(|payment| payment.key == *key)
+        self.payments
+            .iter()
+            .find(|payment| payment.key.as_ref() == Some(key))
     }
 
     pub fn with_status(&self, status: Outcome) -> impl Iterator<Item = &Payment> {
@@ -75,11 +86,56 @@ impl World {
         let id = self.new_id("pay");
         self.provider.payments.push(Payment {
             id,
-            key: permission.key.clone(),
-            amount,
-            status: outcome,
-        });
+            key: Some(permission.key.clone()),
+            second_id: None,
+            amount, status: outcome, at: WallTime::default(), });
         Ok(self.set_status(self.provider.payments.len() - 1, outcome))
+    }
+
+    /// Whether the ledger runs the rules for the rare steps.
+    pub fn takes_rare_steps(&self) -> bool {
+        self.node.release >= release::PLAIN_SUM
+    }
+
+    pub fn pay_at_checkout(&mut self, amount: i64) {
+        let id = self.new_id("pay");
+        let status = Outcome::Succeeds;
+        self.provider.payments.push(Payment {
+            id,
+            key: None,
+            second_id: None,
+            amount, status, at: WallTime::default(), });
+        self.set_status(self.provider.payments.len() - 1, status);
+    }
+
+    pub fn pay_in_other_currency(&mut self) {
+        let id = self.new_id("usd");
+        self.books.add(&id, Kind::Foreign, 49, None);
+        let status = PaymentStatus::Succeeded {
+            amount: Some(minor(49)),
+            currency: Currency::new("USD").ok(),
+        };
+        self.publish(&id, status);
+    }
+
+    /// Gives a payment in another currency back.
+    pub fn refund_foreign(&mut self, payment: &str) {
+        let id = self.new_id("re");
+        self.books.add(&id, Kind::Foreign, 49, Some(payment));
+        self.publish(payment, PaymentStatus::Refunded(money_back(&id, 49)));
+    }
+
+    /// Reports the newest payment that has succeeded under a second id.
+    pub fn give_second_id(&mut self) {
+        let mut payments = self.provider.payments.iter_mut();
+        let Some(payment) = payments
+            .rfind(|payment| payment.status == Outcome::Succeeds && payment.second_id.is_none())
+        else {
+            return;
+        };
+        payment.second_id = Some(format!("ch_{}", payment.id));
+        let (id, at) = (payment.id.clone(), payment.at);
+let status = PaymentStatus::Succeeded { amount: Some(minor(payment.amount)), currency: Some(euro()), }; self.publish_dated(&id, status, at);
     }
 
     /// Ends the oldest running debit.
@@ -92,6 +148,7 @@ impl World {
 
     fn set_status(&mut self, position: usize, outcome: Outcome) -> Payment {
         self.provider.payments[position].status = outcome;
+self.provider.payments[position].at = self.node.next_date();
         let payment = self.provider.payments[position].clone();
         let status = match outcome {
             Outcome::Succeeds => {
@@ -107,13 +164,12 @@ impl World {
             },
             Outcome::Declined | Outcome::DeclinedForGood => PaymentStatus::Failed(failure(outcome)),
         };
-        self.publish(&payment.id, status);
-        payment
+        self.publish_dated(&payment.id, status, payment.at); payment
     }
 
     /// The bank takes money of the newest payment that it has not taken all of. It does so even if
     /// the shop has refunded that payment.
-    pub fn take_back(&mut self, most: i64) {
+    pub fn take_back(&mut self, most: i64, is_typed: bool) {
         let target = self.books.real(Kind::Payment).rev().find_map(|payment| {
             let rest = payment.amount - self.books.taken(&payment.id, Kind::Return);
             (rest > 0).then(|| (payment.id.clone(), rest.min(most)))
@@ -121,7 +177,19 @@ impl World {
         if let Some((payment, amount)) = target {
             let id = self.new_id("ret");
             self.books.add(&id, Kind::Return, amount, Some(&payment));
-            self.publish(&payment, PaymentStatus::Returned(money_back(&id, amount)));
+            if is_typed {
+                let kind = EntryKind::Dispute {
+                    payment: reference(&payment),
+                };
+                let mut record = RecordEntry::new(&invoice_id(), &reference(&id), kind);
+                record.amount = Some(minor(amount));
+                record.at = Some(self.node.next_date());
+                self.provider
+                    .undelivered
+                    .push(News::TypedReturn(Box::new(record)));
+            } else {
+                self.publish(&payment, PaymentStatus::Returned(money_back(&id, amount)));
+            }
         }
     }
 
@@ -136,10 +204,11 @@ impl World {
     /// the return of an overpayment.
     pub fn refund(&mut self, source: &str, amount: i64, is_advised: bool) -> String {
         let id = self.new_id("re");
-        let refund = self.books.add(&id, Kind::Refund, amount, Some(source));
-        if is_advised {
-            refund.overpayment = amount;
-        }
+        // The shop knows that a running debit will bring its money too.
+let running: i64 = self.provider.with_status(Outcome::Runs).map(|debit| debit.amount).sum();
+let coming_excess = running - self.books.open(View::Real);
+let refund = self.books.add(&id, Kind::Refund, amount, Some(source));
+if is_advised { refund.overpayment = amount; } else if running > 0 { refund.overpayment = refund.overpayment.max(coming_excess); }
         if self.provider.payment(source).is_some() {
             self.publish(source, PaymentStatus::Refunded(money_back(&id, amount)));
         }
@@ -183,18 +252,26 @@ impl World {
     }
 
     fn publish(&mut self, payment: &str, status: PaymentStatus) {
+ let at = self.node.next_date();
+ self.publish_dated(payment, status, at);
+}
+
+fn publish_dated(&mut self, payment: &str, status: PaymentStatus, at: WallTime) {
         self.note(|| format!("the provider has {payment} {status:?}"));
-        let key = self
-            .provider
-            .payment(payment)
-            .expect("a payment")
-            .key
-            .to_string();
-        let at = self.node.next_date();
+        let known = self.provider.payment(payment);
+        let second_id = known.and_then(|known| known.second_id.as_deref());
+        let key = known
+            .and_then(|known| known.key.as_ref())
+            .filter(|_| second_id.is_none());
+        let purpose = self.purpose_in(&status);
+        let refund = match &status {
+            PaymentStatus::Refunded(back) => Some(back.id.clone()),
+            _ => None,
+        };
         let webhook = ReportPayment {
             invoice: invoice_id(),
-            payment: reference(payment),
-            reference: Some(Detail::new(&key).expect("a short key")),
+            payment: reference(second_id.unwrap_or(payment)),
+            reference: key.map(|key| Detail::new(&key.to_string()).expect("a short key")),
             at: (!self.setup.lacks_dates).then_some(at),
             is_checked: false,
             evidence: None,
@@ -202,7 +279,28 @@ impl World {
         };
         self.provider
             .undelivered
-            .push(News::Webhook(Box::new(webhook)));
+            .push(News::Webhook(Box::new(webhook), purpose));
+        if let (Some(RefundPurpose::Goodwill), Some(id)) = (purpose, refund) {
+            self.books.note_declared_gift(id.as_str());
+        }
+    }
+
+    /// Returns the purpose that the application states. A refund with two purposes has none.
+    fn purpose_in(&self, status: &PaymentStatus) -> Option<RefundPurpose> {
+        let PaymentStatus::Refunded(back) = status else {
+            return None;
+        };
+        let refund = self.books.entry(back.id.as_str())?;
+        match refund.goodwill() {
+            _ if !self.setup.states_purposes
+                || !self.takes_rare_steps()
+                || refund.kind != Kind::Refund =>
+            {
+                None
+            }
+            0 => Some(RefundPurpose::Overpayment),
+            gift => (gift == refund.amount).then_some(RefundPurpose::Goodwill),
+        }
     }
 
     pub fn deliver_all(&mut self) {
@@ -214,7 +312,8 @@ impl World {
     /// Tells billingd. News that it refuses comes again later.
     pub fn deliver(&mut self, news: News) {
         let result = match &news {
-            News::Webhook(webhook) => self.report_webhook(webhook),
+            News::Webhook(webhook, purpose) => self.report_webhook(webhook, *purpose),
+            News::TypedReturn(record) => self.type_return(record),
             News::Transfer(entry) => self.report_transfer(entry),
             News::Share(id) => self.report_share(id),
         };
@@ -227,16 +326,36 @@ impl World {
         }
     }
 
-    fn report_webhook(&mut self, webhook: &ReportPayment) -> Result<(), Rejection> {
-        self.node
-            .send(Command::ReportPayment(Box::new(webhook.clone())))?;
+    fn type_return(&mut self, record: &RecordEntry) -> Result<(), Rejection> {
+        let is_new = self.node.facts().entry(record.id.as_str()).is_none();
+        if is_new {
+            self.node.type_entry(record.clone())?;
+            self.note(|| format!("a clerk types {}", record.id));
+            self.books.awaits_retry = self
+                .books
+                .entry(record.id.as_str())
+                .is_some_and(|entry| entry.is_real);
+        }
+        self.books.note_reported(record.id.as_str());
+        self.application.is_finished = false;
+        Ok(())
+    }
+
+    fn report_webhook(
+        &mut self,
+        webhook: &ReportPayment,
+        purpose: Option<RefundPurpose>,
+    ) -> Result<(), Rejection> {
+        self.node.report(webhook.clone(), purpose)?;
         self.note(|| format!("webhook: {} {:?}", webhook.payment, webhook.status));
         // Any later news proves that the payment has succeeded.
         if !matches!(
             webhook.status,
             PaymentStatus::Pending { .. } | PaymentStatus::Failed(_)
         ) {
-            self.books.note_reported(webhook.payment.as_str());
+            let payment = self.provider.payment(webhook.payment.as_str());
+            self.books
+                .note_reported(payment.map_or(webhook.payment.as_str(), |payment| &payment.id));
         }
         match &webhook.status {
             PaymentStatus::Pending { .. }
@@ -247,7 +366,10 @@ impl World {
                 self.books.note_reported(back.id.as_str());
                 self.application.is_finished = false;
             }
-            PaymentStatus::Reversed(id) => self.books.note_withdrawn(id.as_str()),
+            PaymentStatus::Reversed(id) => {
+                self.books.note_withdrawn(id.as_str());
+                self.books.awaits_retry = false;
+            }
         }
         Ok(())
     }

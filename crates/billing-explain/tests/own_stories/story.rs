@@ -22,6 +22,8 @@ pub struct Setup {
     pub honours_keys: bool,
     /// The provider's webhooks have no dates.
     pub lacks_dates: bool,
+    /// The application says what each of its refunds was for.
+    pub states_purposes: bool,
     /// What the merchant decides after the last step.
     pub last_decision: Decision,
 }
@@ -36,6 +38,8 @@ pub enum Step {
     NewCard,
     /// The application refunds what `get_own_invoice` says.
     RefundAsShown,
+    /// It does so again, before the webhook of that refund has come.
+    RefundTwice,
     /// A queue delivers the application's earlier changes again.
     RepeatCalls,
 
@@ -52,8 +56,16 @@ pub enum Step {
     DebitFails,
     /// The bank takes back this much of a payment at most.
     Return(i64),
+    /// The same, and a clerk types it, because no webhook comes.
+    TypedReturn(i64),
     ReverseReturn,
     FailRefund,
+    /// From now on, webhooks name the newest payment by a second id, and without its reference.
+    SecondId,
+    /// The customer pays at the checkout.
+    Checkout(i64),
+    /// The same in another currency, which the shop does not take.
+    OtherCurrency,
     Transfer(i64),
     /// A transfer pays both invoices, and a clerk splits it. The second amount is for the other one.
     JointTransfer(i64, i64),
@@ -74,6 +86,9 @@ pub enum Step {
     UndoSlip,
     StrikeSlip,
     Hours(u64),
+    Backup,
+    /// An operator restores the newest backup by docs/operate/backup.md.
+    Restore,
     /// The cluster has run release 7 until here.
     Upgrade,
 }
@@ -173,6 +188,18 @@ impl Dice {
         Step::Charge(outcome, network)
     }
 
+    fn rare_step(&mut self) -> Step {
+        let amount = self.pick(&AMOUNTS);
+        let steps = [
+            (3, Step::TypedReturn(self.pick(&[amount, 99]))),
+            (3, Step::SecondId),
+            (3, Step::Checkout(self.pick(&[amount, 49, 49]))),
+            (1, Step::OtherCurrency),
+            (2, Step::RefundTwice),
+        ];
+        self.weighted(&steps)
+    }
+
     fn step(&mut self) -> Step {
         let amount = self.pick(&AMOUNTS);
         let large = self.pick(&[amount, 49]);
@@ -224,10 +251,36 @@ impl Story {
     /// Draws the story of a seed, which is the same on every machine.
     pub fn draw(seed: u64) -> Self {
         let mut dice = Dice(Xoshiro256PlusPlus::seed_from_u64(seed));
+        let mut story = Self::draw_common(&mut dice);
+        story.setup.states_purposes = dice.percent(20);
+        while dice.percent(40) {
+            let step = dice.rare_step();
+            story
+                .steps
+                .insert(dice.0.random_range(1..=story.steps.len()), step);
+        }
+        if dice.percent(15) {
+            let backup = dice.0.random_range(0..=story.steps.len());
+            story.steps.insert(backup, Step::Backup);
+            story.steps.insert(
+                dice.0.random_range(backup + 1..=story.steps.len()),
+                Step::Restore,
+            );
+        }
+        story
+    }
+
+    /// Draws the story of a seed without its rare steps.
+    pub fn draw_without_rare_steps(seed: u64) -> Self {
+        Self::draw_common(&mut Dice(Xoshiro256PlusPlus::seed_from_u64(seed)))
+    }
+
+    fn draw_common(dice: &mut Dice) -> Self {
         let setup = Setup {
             lacks_look_up: dice.percent(20),
             honours_keys: dice.percent(25),
             lacks_dates: dice.percent(15),
+            states_purposes: false,
             last_decision: dice.decision(),
         };
         let length = dice.0.random_range(3..=20);
@@ -272,6 +325,7 @@ impl Story {
         add(&|story| story.setup.lacks_look_up = false);
         add(&|story| story.setup.honours_keys = false);
         add(&|story| story.setup.lacks_dates = false);
+        add(&|story| story.setup.states_purposes = false);
         add(&|story| story.setup.last_decision = Decision::default());
         stories
     }

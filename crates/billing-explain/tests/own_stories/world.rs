@@ -1,6 +1,7 @@
 //! Plays a story: gives each step to its actor, and calls the judge after it.
 
 use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use billing_core::OwnChange;
 use billing_core::limits::RELEASE;
@@ -8,7 +9,7 @@ use billing_core::release::{ONE_SUM, PLAIN_SUM};
 
 use crate::application::Application;
 use crate::books::{Books, Kind};
-use crate::judge::Verdict;
+use crate::judge::{Demand, Verdict};
 use crate::node::{HOUR_MS, Node, OTHER_INVOICE, reference};
 use crate::provider::Provider;
 use crate::story::{Network, Outcome, Purpose, Setup, Slip, Step, Story};
@@ -30,6 +31,8 @@ pub struct World {
     /// Why a clerk has found the invoice listed.
     pub needs: BTreeSet<String>,
     pub permissions: u64,
+    pub backup: Option<Node>,
+    pub is_restored: bool,
     /// Set while a failed story is played again.
     pub transcript: Option<Vec<String>>,
     /// The judge demands nothing of release 7, unless the story never leaves it.
@@ -55,6 +58,8 @@ impl World {
             slip: None,
             needs: BTreeSet::new(),
             permissions: 0,
+            backup: None,
+            is_restored: false,
             transcript: None,
             is_judged: !upgrades,
             ids: 0,
@@ -78,10 +83,14 @@ impl World {
     }
 
     pub fn play(&mut self, steps: &[Step]) -> Verdict {
-        for step in steps {
-            self.play_step(*step)?;
-        }
-        self.close()
+        let play = AssertUnwindSafe(|| {
+            for step in steps {
+                self.play_step(*step)?;
+            }
+            self.close()
+        });
+        // A debug build of the ledger panics at a broken invariant. Such a story is shrunk too.
+        catch_unwind(play).unwrap_or_else(|_| Demand::InvariantsHold.fail("a panic".to_owned()))
     }
 
     fn play_step(&mut self, step: Step) -> Verdict {
@@ -107,8 +116,9 @@ impl World {
                 let id = reference(&self.new_id("card"));
                 // billingd refuses it for an invoice that it does not know.
                 let _ = self.change(OwnChange::Retry { id });
+                self.books.awaits_retry = false;
             }
-            Step::RefundAsShown => self.refund_as_shown(),
+            Step::RefundAsShown => self.refund_as_shown(1),
             Step::RepeatCalls => self.repeat_calls(),
 
             Step::Fee(amount) => self.change_total(amount, Purpose::New)?,
@@ -129,7 +139,22 @@ impl World {
 
             Step::DebitSucceeds => self.end_debit(Outcome::Succeeds),
             Step::DebitFails => self.end_debit(Outcome::Declined),
-            Step::Return(most) => self.take_back(most),
+            Step::Return(most) => self.take_back(most, false),
+            Step::TypedReturn(_)
+            | Step::SecondId
+            | Step::Checkout(_)
+            | Step::OtherCurrency
+            | Step::RefundTwice
+            | Step::Backup
+            | Step::Restore
+                if !self.takes_rare_steps() => {}
+            Step::TypedReturn(most) => self.take_back(most, true),
+            Step::SecondId => self.give_second_id(),
+            Step::Checkout(amount) => self.pay_at_checkout(amount),
+            Step::OtherCurrency => self.pay_in_other_currency(),
+            Step::RefundTwice => self.refund_as_shown(2),
+            Step::Backup => self.back_up(),
+            Step::Restore => self.restore()?,
             Step::ReverseReturn => self.reverse(Kind::Return),
             Step::FailRefund => self.reverse(Kind::Refund),
             Step::Transfer(amount) => self.transfer(amount, 0),
@@ -151,7 +176,11 @@ impl World {
             }
 
             Step::Clerk(decision) => self.visit(decision)?,
-            Step::Slip(slip) => self.make_slip(slip),
+            Step::Slip(slip) => {
+                // An operator repeats no slip and no undo.
+                self.backup = None;
+                self.make_slip(slip);
+            }
             Step::UndoSlip => self.mend_slip(false)?,
             Step::StrikeSlip => self.mend_slip(true)?,
             Step::Hours(hours) => self.node.wait(hours * HOUR_MS),

@@ -199,8 +199,8 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
         ),
         Action::AcceptRepeats => (
             "Mark the calls as checked",
-            "You confirm that each call with other metadata or a higher amount was for this same \
-             debt, or that what is unpaid is collected under another invoice id. This moves no money.",
+            "You confirm that each call with other metadata, a higher amount or another customer was \
+             for this same debt, or that what is unpaid is collected under another invoice id. This moves no money.",
         ),
         Action::AcceptRise => (
             "Accept the higher amount",

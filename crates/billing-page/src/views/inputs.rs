@@ -41,7 +41,8 @@ pub fn inputs(visit: &Visit<'_>, request: &Request<'_>) -> Html {
                 }
             }
         }
-        @if action == Action::ExplainRefund { (purpose_choice(form)) }
+        @if action == Action::ExplainRefund { (purpose_choice(form, true)) }
+        @if action == Action::Refund && state.has_own_charges() { (purpose_choice(form, false)) }
         @if action == Action::StateDebt && !state.is_submitted() {
             label {
                 "Customer" small { "The name or id, as in your other invoices and payers." }
@@ -183,7 +184,7 @@ fn void_options(state: &InvoiceFacts, form: &Form) -> Html {
     }
 }
 
-fn purpose_choice(form: &Form) -> Html {
+fn purpose_choice(form: &Form, is_required: bool) -> Html {
     let answers = [
         (
             GIFT,
@@ -198,10 +199,10 @@ fn purpose_choice(form: &Form) -> Html {
     ];
     html! {
         fieldset {
-            legend { "Why was the refund made?" }
+            legend { "Why was the refund made?" @if !is_required { " (optional)" } }
             @for (value, name, effect) in answers {
                 label.choice {
-                    input type="radio" name="purpose" value=(value) required
+                    input type="radio" name="purpose" value=(value) required[is_required]
                         checked[form.purpose == value] data-previewed;
                     span { (name) small { (effect) } }
                 }

@@ -58,6 +58,17 @@ pub struct ReportPaymentRequest {
     /// refund.
     #[schema(value_type = Option<String>)]
     id: Option<Value>,
+    #[schema(inline)]
+    purpose: Option<Purpose>,
+}
+
+/// With `refunded`: what the refund was for. `goodwill`: you give all of it up. `overpayment`: it
+/// returns money that is too much. Without it, billingd may have to ask a person.
+#[derive(Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum Purpose {
+    Goodwill,
+    Overpayment,
 }
 
 /// Set it if the provider shows only a day. Other news of that day may then be earlier or later.
@@ -77,7 +88,7 @@ struct Day {
 
 /// `failed`: for good. While the provider may retry the payment, it is `pending`. `returned`: the
 /// bank has taken money back, which is owed again. `refunded`: you have given money back, which
-/// is never charged. `reversed`: a return or a refund is undone, because the dispute is won or the
+/// only a person makes due again. `reversed`: a return or a refund is undone, because the dispute is won or the
 /// refund has failed. Give it and what it reverses their dates, or a person is asked.
 #[derive(Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
@@ -239,7 +250,13 @@ impl TryFrom<ReportPaymentRequest> for v1::ReportPaymentRequest {
                 report_payment_request::Status::Reversed(reversed)
             }
         };
+        let purpose = match (request.status, request.purpose) {
+            (Status::Refunded, Some(Purpose::Goodwill)) => v1::RefundPurpose::Goodwill,
+            (Status::Refunded, Some(Purpose::Overpayment)) => v1::RefundPurpose::Overpayment,
+            _ => v1::RefundPurpose::Unspecified,
+        };
         let news = v1::ReportPaymentRequest {
+            purpose: purpose.into(),
             invoice_id: request.invoice_id,
             payment_id: required_id("payment_id", Some(request.payment_id))?,
             reference: request.reference.unwrap_or_default(),

@@ -19,6 +19,7 @@ use tonic::{Request, Response, Status};
 
 use super::abandoned::DrawnIds;
 use super::commands::LedgerRequest;
+use super::crossed_news::news_in;
 use super::failures::{call_failed, disk_failed, out_of_bounds, reply_to};
 use super::watchers::Watchers;
 use super::{caller::Caller, expired, time_left, tokens};
@@ -94,6 +95,9 @@ impl Backend {
         let command = caller.limit_checked_news(command);
         if caller.is_only_charger() {
             Box::pin(self.check_archived_for_charger(&command)).await?;
+        }
+        if let Some(news) = news_in(&command) {
+            Box::pin(self.note_crossed_news(news)).await?;
         }
         let command = caller.if_unchanged(command);
         let reply = self.propose_for(caller, actor, command, drawn).await;

@@ -21,6 +21,11 @@ impl Caller {
             Command::ReportPaymentOfDay(report) if report.news.is_checked && !is_operator => {
                 news_of_clerk(report.news, Some(report.day))
             }
+            // It is always a refund.
+            Command::ReportNews(mut report) if !is_operator => {
+                report.news.is_checked = false;
+                Command::ReportNews(report)
+            }
             other => other,
         }
     }

@@ -16,6 +16,7 @@ mod clerk_news;
 mod cluster;
 mod collection;
 mod commands;
+mod crossed_news;
 mod debt;
 mod event;
 mod event_page;

@@ -10,7 +10,8 @@ use crate::entry::PayingCustomer;
 use crate::ids::*;
 use crate::journal::{DisputeStage, EntryDate};
 use crate::lost_change::LostChange;
-use crate::release::{JOURNAL, LATER_NEWS, ONE_SUM, OWN_PAYMENTS, TOTALS};
+use crate::own_payment::RefundPurpose;
+use crate::release::{JOURNAL, LATER_NEWS, ONE_SUM, OWN_PAYMENTS, PLAIN_SUM, TOTALS};
 use crate::row_question::VoidRowAnswer;
 
 /// An operator's action on an invoice's money. A repeat changes nothing, or is refused for its
@@ -129,6 +130,18 @@ pub enum Action {
         amount: AmountMinor,
         reason: Option<Evidence>,
     },
+    /// Keeps money of an own invoice that is too much.
+    Keep {
+        invoice: InvoiceId,
+        payment: Reference,
+        amount: AmountMinor,
+    },
+    /// Like `Record`, for a refund of an own invoice whose purpose the person states.
+    RecordRefund {
+        money: RecordMoney,
+        day: Option<Day>,
+        purpose: RefundPurpose,
+    },
 }
 
 impl Action {
@@ -136,6 +149,12 @@ impl Action {
     #[must_use]
     pub fn min_release(&self) -> u32 {
         match self {
+            Self::Keep { .. }
+            | Self::RecordRefund { .. }
+            | Self::AnswerEntry {
+                answer: EntryAnswer::ReversedOn(_),
+                ..
+            } => PLAIN_SUM,
             Self::AnswerEntry { .. } | Self::ResolveOn { .. } => LATER_NEWS,
             Self::GiveUp { .. } | Self::Reopen { .. } => ONE_SUM,
             Self::CheckLookUp { .. } | Self::CheckLateReturn { .. } => OWN_PAYMENTS,
@@ -150,7 +169,7 @@ impl Action {
     #[must_use]
     pub fn invoice(&self) -> &InvoiceId {
         match self {
-            Self::Record { money, .. } => &money.record.invoice,
+            Self::Record { money, .. } | Self::RecordRefund { money, .. } => &money.record.invoice,
             Self::Strike(strike) => &strike.invoice,
             Self::Cancel(debt) => &debt.cancel.invoice,
             Self::Resolve(resolve) | Self::ResolveOn { resolve, .. } => &resolve.invoice,
@@ -164,6 +183,7 @@ impl Action {
             Self::CheckFailedRefunds { invoice } | Self::AnswerEntry { invoice, .. } => invoice,
             Self::CheckLookUp { invoice } | Self::CheckLateReturn { invoice } => invoice,
             Self::GiveUp { invoice, .. } | Self::Reopen { invoice, .. } => invoice,
+            Self::Keep { invoice, .. } => invoice,
         }
     }
 }

@@ -5,10 +5,12 @@ use serde::{Deserialize, Serialize};
 
 use super::own_charge::{OwnPayment, OwnPending, OwnRetry};
 use crate::currency::Currency;
+use crate::extension::NewsExtension;
 use crate::ids::{
     AmountMinor, DeclineCode, Detail, Evidence, IdempotencyKey, InvoiceId, Reference, RequestId,
     WallTime,
 };
+use crate::journal::EntryDate;
 use crate::look_up_ticket::LookUpTicket;
 use crate::release::{LATER_NEWS, OWN_PAYMENTS};
 use crate::time_range::TimeRange;
@@ -74,6 +76,22 @@ pub struct ReportPaymentOfDay {
     pub day: TimeRange,
 }
 
+/// News with the fields that [`ReportPayment`] lacks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportNews {
+    pub news: ReportPayment,
+    pub extension: NewsExtension,
+}
+
+/// Tells an invoice that news has named it together with another one: one by its id, and the other
+/// by a payment's id or reference. Safe to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteCrossedNews {
+    pub invoice: InvoiceId,
+    pub payment: Reference,
+    pub other_invoice: InvoiceId,
+}
+
 /// A person's answer about an entry of an own invoice. The log stores a variant by its position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EntryAnswer {
@@ -85,6 +103,8 @@ pub enum EntryAnswer {
     Reversed,
     /// The person has dealt with the news under this id, which the ledger could not record.
     NewsChecked,
+    /// As `Reversed`, on this date.
+    ReversedOn(EntryDate),
 }
 
 /// Why a payment has failed, and when the next attempt may follow.

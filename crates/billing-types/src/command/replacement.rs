@@ -46,6 +46,8 @@ impl Command {
             | Self::EndOwnFunction(_)
             | Self::ReportPayment(_)
             | Self::ReportPaymentOfDay(_)
+            | Self::ReportNews(_)
+            | Self::NoteCrossedNews(_)
             | Self::AnswerLookUp(_)
             | Self::GiveBack(_)
             | Self::ReportOnPayment(_)

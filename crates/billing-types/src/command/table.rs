@@ -425,4 +425,14 @@ command_table! {
         calls: [], token: form.command.token_needed(), reads: **form, sessions: form.command,
         creates: form.command.creates(),
     }
+    // The method `ReportPayment` sends it.
+    ReportNews(report) {
+        release: 9, work: Ongoing, calls: [],
+        token: NONE, reads: report.news.invoice, sessions: (), creates: ForMoney,
+    }
+    // A node sends it before the command of `ReportPayment`.
+    NoteCrossedNews(note) {
+        release: 9, work: Ongoing, calls: [],
+        token: NONE, reads: note.invoice, sessions: (), creates: ForMoney,
+    }
 }

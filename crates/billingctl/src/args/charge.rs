@@ -66,13 +66,14 @@ pub enum Charge {
     /// key may still succeed. A search before that time proves nothing: search again, then repeat
     /// the command.
     ///
-    /// --charged also confirms a payment that is recorded for an invoice in REVIEW. That can close
+    /// For an application's invoice, --charged only records a payment, and a repeat changes nothing.
+    /// To confirm an entry, or to keep or give up a sum, use `invoice answer`. `invoice undo` takes
+    /// the payment back, and its attempt is then unknown again.
+    ///
+    /// For a worker's invoice in REVIEW, --charged also confirms a recorded payment. That can close
     /// the invoice even if less was paid than was owed. Copy the command from `invoice explain`,
     /// because an unknown reference records a new payment. After a restore, record a lost transfer
     /// with `invoice paid` before you confirm it.
-    ///
-    /// If an application charges the invoice, to confirm a payment in question never changes what
-    /// is owed. For any other recorded payment, --charged asks before it keeps an excess.
     ///
     /// A reference is refused if it has paid another invoice, or if it is another payment (pi_...)
     /// than the attempt's own.

@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use billing_explain::facts::ActionId;
 use billing_explain::typed::TimeArg;
-use billing_proto::v1::{InvoiceStatus, PersonReason};
+use billing_proto::v1::{InvoiceStatus, PersonReason, RefundPurpose};
 use billing_types::Money;
 use clap::builder::{NonEmptyStringValueParser, TypedValueParser};
 
@@ -575,13 +575,18 @@ pub struct Answer {
     /// of both.
     #[arg(long, value_names = ["ENTRY", "OTHER"], num_args = 2, action = clap::ArgAction::Set, group = "word")]
     pub same_payment: Vec<String>,
-    /// This payment, return or refund repeats no other entry, and is not reversed.
+    /// This entry belongs to the application's invoice, repeats no other one, and is not reversed.
     #[arg(long, value_name = "ENTRY", group = "word")]
     pub stands: Option<String>,
     /// This return or refund is reversed: the dispute is won, or the refund has failed.
     #[arg(long, value_name = "ENTRY", group = "word")]
     pub reversed: Option<String>,
-    /// You have dealt with the news under this id, which billingd could not record.
+    /// With --reversed: when the money came back: 2026-12-01, RFC 3339, or yesterday. Default: now.
+    #[arg(long, value_name = "TIME", requires = "reversed")]
+    pub date: Option<TimeArg>,
+    #[command(flatten)]
+    pub zone: Zone,
+    /// You have dealt with the news under this id, which billingd could not record or assign.
     #[arg(long, value_name = "ID", group = "word")]
     pub news_checked: Option<String>,
     /// This refund was a gift. The customer never owes that money again.
@@ -593,7 +598,7 @@ pub struct Answer {
     /// Accept the invoice's sums after an upgrade. This starts no charge.
     #[arg(long, group = "word")]
     pub new_sums: bool,
-    /// You have compared a job's calls with other metadata with your books. This moves no money.
+    /// You have compared the calls with other metadata or another customer with your books. This moves no money.
     #[arg(long, group = "word")]
     pub repeats_checked: bool,
     /// The customer has got the money of a failed refund, or is not to get it. This moves no money.
@@ -609,6 +614,9 @@ pub struct Answer {
     /// `invoice explain` shows it: 5.00.
     #[arg(long, value_name = "AMOUNT", group = "word")]
     pub give_up: Option<String>,
+    /// Keep this much of a payment of an application's invoice, although it is too much: pay_1 5.00.
+    #[arg(long, value_names = ["ENTRY", "AMOUNT"], num_args = 2, action = clap::ArgAction::Set, group = "word")]
+    pub keep: Vec<String>,
     /// The row's higher amount is owed, as after a late fee. Name its whole open amount: 85.00.
     #[arg(long, value_name = "AMOUNT", group = "word")]
     pub amount: Option<String>,
@@ -634,7 +642,7 @@ pub struct Answer {
         value_name = "AMOUNT",
         requires = "total",
         conflicts_with_all = [
-            "refund_checked", "look_up_checked", "return_checked", "give_up",
+            "refund_checked", "look_up_checked", "return_checked", "give_up", "keep",
             "gift", "overpayment", "new_sums", "repeats_checked", "amount", "still_owed", "move_to",
             "refund", "archived", "same_payment", "stands", "reversed", "news_checked",
         ]
@@ -667,12 +675,32 @@ pub struct Refunded {
     /// The payment that was refunded, as `invoice get` shows it. Needed if there are several.
     #[arg(long, value_name = "REFERENCE")]
     pub payment: Option<String>,
+    /// What the refund of an application's invoice was for. Without it, billingd may have to ask.
+    #[arg(long, value_enum)]
+    pub purpose: Option<Purpose>,
     /// The payment was made at Stripe, but the money went back another way.
     #[arg(long)]
     pub outside_stripe: bool,
     /// Record an id that another invoice has: one refund for several invoices.
     #[arg(long)]
     pub other_reference: bool,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum Purpose {
+    /// You give all of it up.
+    Goodwill,
+    /// It returns money that is too much, or will be once the invoice is lowered.
+    Overpayment,
+}
+
+impl From<Purpose> for RefundPurpose {
+    fn from(purpose: Purpose) -> Self {
+        match purpose {
+            Purpose::Goodwill => Self::Goodwill,
+            Purpose::Overpayment => Self::Overpayment,
+        }
+    }
 }
 
 #[derive(Debug, Args)]

@@ -1,9 +1,11 @@
 //! `billingctl invoice cancel`. While a charge attempt is open, a worker cancels the payment at the
 //! provider first, and the money may move before that: the exit code is 0 only for CANCELLED.
 
+use billing_client::{Failure, Rejection};
 use billing_explain::question::question;
-use billing_proto::v1::{CancelAction, InvoiceStatus, act_request};
+use billing_proto::v1::{ActRequest, CancelAction, InvoiceStatus, act_request};
 
+use super::charge::confirm_in_terminal;
 use super::{
     act::{self, say_next},
     bulk::{self, Action},
@@ -47,8 +49,18 @@ pub async fn run(mut context: Context<'_, '_>, cancel: Cancel) -> Result<Exit, P
         action.even_if_unknown = true;
         act::send(&client, act_request::Action::Cancel(action)).await?
     } else {
-        let sent = send(&client, &invoice_id, &reason.reason).await;
-        sent.map_err(with_advice_for_unknown)?
+        match send(&client, &invoice_id, &reason.reason).await {
+            Err(Failure::Rejected(Rejection::InvalidArgument { field, bound }))
+                if field == "confirmed" =>
+            {
+                confirm_in_terminal(&mut context, bound.trim_start_matches("true: "))?;
+                let action = CancelAction::new(&invoice_id, &reason.reason);
+                let mut confirmed = ActRequest::new(act_request::Action::Cancel(action));
+                confirmed.confirmed = true;
+                client.act(confirmed).await?
+            }
+            sent => sent.map_err(with_advice_for_unknown)?,
+        }
     };
     if now == InvoiceStatus::Cancelled {
         // It is cancelled, whether or not it can be read now.

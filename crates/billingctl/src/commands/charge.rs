@@ -3,7 +3,6 @@
 
 use billing_client::{Failure, PaymentFailure, PaymentNews, Rejection};
 use billing_explain::entry::{currency_of, minor_units, typed_date};
-use billing_explain::journal::action_name;
 use billing_explain::slips::{NewMoney, Slip, slips};
 use billing_explain::{audience::Audience, collection::invoice_step};
 use billing_proto::v1::{
@@ -242,10 +241,7 @@ async fn resolve(
         Some(key) => key,
         None => newest_key(context.cluster, &invoice_id, charged.as_deref()).await?,
     };
-    let before = match &charged {
-        Some(_) => context.cluster.invoice(&invoice_id).await.ok(),
-        None => None,
-    };
+
     let word = match charged {
         Some(reference) => Word::Charged(Charged {
             reference,
@@ -278,16 +274,13 @@ async fn resolve(
         Err(Failure::Rejected(Rejection::InvalidArgument { field, bound }))
             if field == "confirmed" =>
         {
-            confirm_stop(context, bound.trim_start_matches("set: "))?;
+            confirm_in_terminal(context, bound.trim_start_matches("set: "))?;
             let mut confirmed = ActRequest::new(action);
             confirmed.confirmed = true;
             client.act(confirmed).await?
         }
         answer => answer?,
     };
-    if let Some(note) = waiver_note(context.cluster, before).await {
-        context.say(&format!("note: {note}"));
-    }
     Ok((invoice_id, now))
 }
 
@@ -311,25 +304,6 @@ async fn typed_money(
     let minor = minor_units(text, &currency)
         .map_err(|mistake| refused(&mistake, &InvoiceFacts::default()))?;
     Ok((minor, currency))
-}
-
-/// Names the money that `--charged` has just kept, and its undo. While release 8 is in use, it may
-/// also have given up a sum unasked.
-async fn waiver_note(cluster: &Cluster, before: Option<InvoiceFacts>) -> Option<String> {
-    let before = before.filter(|before| before.own_sum().is_some())?;
-    let after = cluster.invoice(before.invoice_id()).await.ok()?;
-    let waiver = after.undoable().iter().find(|action| {
-        matches!(action.kind, ActionKind::Cancellation | ActionKind::Keep)
-            && action.amount > 0
-            && before.undoable().iter().all(|known| known.id != action.id)
-    })?;
-    Some(format!(
-        "the payment was recorded already, so this counts as {}; to take it back: billingctl \
-         invoice undo {} --action {}",
-        action_name(&after, waiver),
-        quoted(after.invoice_id()),
-        waiver.id
-    ))
 }
 
 /// An own payment that an operator has seen at the provider, as pending or as failed.
@@ -429,7 +403,10 @@ fn pending_payment<'a>(state: &'a InvoiceFacts, id: &str) -> Option<&'a PendingP
 
 /// Asks the ledger's question whether the holders of an application's own attempt have stopped.
 /// Refuses without a terminal, because no flag can answer it before the holders are named.
-fn confirm_stop(context: &mut Context<'_, '_>, question: &str) -> Result<(), Problem> {
+pub(super) fn confirm_in_terminal(
+    context: &mut Context<'_, '_>,
+    question: &str,
+) -> Result<(), Problem> {
     if context.streams.stdin_is_terminal {
         return context.confirm(question);
     }

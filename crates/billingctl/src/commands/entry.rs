@@ -139,7 +139,10 @@ pub async fn refunded(mut context: Context<'_, '_>, refunded: Refunded) -> Resul
     let state = context.cluster.invoice(invoice_id).await?;
     let payment = payment_of(&state, refunded.payment.as_deref())?;
     let typed = typed(EntryKind::Refund, &refunded.entry, payment);
-    let action = parse(&mut context, &state, &typed, &refunded.entry.zone)?;
+    let mut action = parse(&mut context, &state, &typed, &refunded.entry.zone)?;
+    if let Some(purpose) = refunded.purpose {
+        action.set_purpose(purpose.into());
+    }
     let overrides = Overrides {
         outside_stripe: refunded.outside_stripe,
         other_reference: refunded.other_reference,

@@ -2,6 +2,7 @@
 //! back, corrects an entry, or answers a question of the journal.
 
 use billing_client::is_denied;
+use billing_explain::entry::typed_date;
 use billing_explain::{
     balance::{entry_amount, kind_name},
     books::{needs_operator, outcome},
@@ -12,7 +13,7 @@ use billing_explain::{
 use billing_proto::v1::{
     AcceptNewRulesAction, AcceptRepeatsAction, AcceptRiseAction, ActRequest, AnswerEntryAction,
     CheckFailedRefundsAction, CheckLateReturnAction, CheckLookUpAction, ConfirmDueAction,
-    DecideVoidRowAction, EntryAnswer, ExplainRefundAction, GiveUpAction, ReopenAction,
+    DecideVoidRowAction, EntryAnswer, ExplainRefundAction, GiveUpAction, KeepAction, ReopenAction,
     StateTotalAction, VoidRowAnswer, act_request::Action,
 };
 
@@ -167,6 +168,10 @@ pub async fn answer(mut context: Context<'_, '_>, answer: Answer) -> Result<Exit
         let minor = minor_units(amount, state.currency_code())
             .map_err(|mistake| refused(&mistake, &state))?;
         Action::GiveUp(GiveUpAction::new(id, minor))
+    } else if let [entry, amount] = answer.keep.as_slice() {
+        let minor = minor_units(amount, state.currency_code())
+            .map_err(|mistake| refused(&mistake, &state))?;
+        Action::Keep(KeepAction::new(id, entry, minor))
     } else if answer.refund_checked {
         Action::CheckFailedRefunds(CheckFailedRefundsAction::new(id))
     } else if answer.look_up_checked {
@@ -175,7 +180,13 @@ pub async fn answer(mut context: Context<'_, '_>, answer: Answer) -> Result<Exit
         Action::CheckLateReturn(CheckLateReturnAction::new(id))
     } else if answer.repeats_checked {
         Action::AcceptRepeats(AcceptRepeatsAction::new(id))
-    } else if let Some(action) = answer_about_entry(&answer) {
+    } else if let Some(mut action) = answer_about_entry(&answer) {
+        if let Some(date) = answer.date {
+            let now = context.now_for(&answer.zone, &[Some(date)]);
+            let date = typed_date(date, &now).map_err(|mistake| refused(&mistake, &state))?;
+            action.at = Some(date.at);
+            action.day = date.day;
+        }
         Action::AnswerEntry(action)
     } else if let Some(action) = answer_about_row(&state, &answer)? {
         action

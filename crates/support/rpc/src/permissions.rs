@@ -112,7 +112,7 @@ pub fn stricter_name(command: &Command) -> Option<&'static str> {
         Command::RecordCustomerPayment(_) => Some(NEW_PAYMENT),
         // A worker records its HTTP API's transfers, credit notes and deferrals, and undoes nothing.
         Command::Act(act) => match &act.action {
-            Action::Record { money, .. } if !act.confirmed => {
+            Action::Record { money, .. } | Action::RecordRefund { money, .. } if !act.confirmed => {
                 stricter_entry_name(&money.record.kind)
             }
             Action::Record { money, .. } if money.record.kind == EntryKind::Payment => {
@@ -128,6 +128,7 @@ pub fn stricter_name(command: &Command) -> Option<&'static str> {
         Command::ReportPaymentOfDay(report) if report.news.is_checked => {
             Some("ReportPayment with checked")
         }
+        Command::ReportNews(report) if report.news.is_checked => Some("ReportPayment with checked"),
         Command::LowerDispute(_) => Some("ReportOnPayment of a reversal"),
         _ => None,
     }

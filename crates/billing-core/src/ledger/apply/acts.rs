@@ -2,9 +2,10 @@
 //! has seen it.
 
 use billing_account::Account;
+use billing_types::own_payment::RefundPurpose;
 use billing_types::{
-    Act, Action, CorrectEntry, EntryDate, IfUnchanged, InvoiceId, Origin, RecordMoney, Rejection,
-    Reply, invalid,
+    Act, Action, ActionKind, CorrectEntry, EntryDate, IfUnchanged, InvoiceId, Origin, RecordMoney,
+    Rejection, Reply, UndoAction, invalid,
 };
 
 use crate::ledger::Ledger;
@@ -13,9 +14,12 @@ use crate::ledger::money::{
     accept_new_rules, cancel_debt, correct_entry, explain_refund, undo_action,
 };
 use crate::ledger::operator::{
-    clear_failed_refunds, clear_late_return, resolve_charge, resolve_on,
+    accept_refused_calls, clear_failed_refunds, clear_late_return, resolve_charge, resolve_on,
 };
-use crate::ledger::own_charge::{answer_entry, clear_lost_attempts, give_up, reopen};
+use crate::ledger::own_charge::{
+    answer_entry, check_typed_date, clear_lost_attempts, forget_charged, give_up, keep_excess,
+    note_typed_return, reopen, state_purpose,
+};
 use crate::ledger::record::{ActContext, Context, Invoice, InvoiceHandle};
 use crate::ledger::worker::{accept_repeats, accept_rise, confirm_due, state_total};
 
@@ -27,6 +31,7 @@ impl Ledger {
     pub(super) fn run_if_unchanged(&mut self, form: &IfUnchanged) -> Result<Reply, Rejection> {
         let id = &form.seen.invoice;
         self.check_version(id, form.seen.version)?;
+        self.cx.act.has_version = true;
         let reply = self.run_and_note(&form.command)?;
         // The record of a plain lease ends with the lease, so it cannot keep a count.
         let needs_raise =
@@ -71,6 +76,14 @@ impl Ledger {
                 self.cx.act.even_if_paid = *even_if_paid;
                 self.record_typed(money)
             }
+            Action::RecordRefund {
+                money,
+                day,
+                purpose,
+            } => {
+                self.cx.act.day = *day;
+                self.record_refund(money, *purpose)
+            }
             Action::Strike(strike) => self.strike(strike),
             Action::Cancel(debt) => self.on_invoice_or_new(id, debt, cancel_debt),
             Action::Resolve(resolve) => self.on_invoice_or_new(id, resolve, resolve_charge),
@@ -84,14 +97,20 @@ impl Ledger {
                 split,
                 even_if_unknown,
             } => self.split_payment(split, *even_if_unknown),
-            Action::Correct(correct) => {
-                self.mend(id, |cx, invoice| correct_entry(cx, invoice, correct))
-            }
-            Action::Undo(undo) => {
-                let invoice = self.known_invoice(id)?;
-                let undoable = self.undoable(invoice, &invoice.account());
-                self.mend(id, |cx, invoice| undo_action(cx, invoice, undo, &undoable))
-            }
+            Action::Correct(correct) => self.mend(id, |cx, invoice| {
+                if let Some(date) = correct.date {
+                    let account = invoice.account();
+                    let line = account.book.line(&correct.entry);
+                    check_typed_date(
+                        cx,
+                        invoice,
+                        line.and_then(|line| line.kind().payment()),
+                        date,
+                    )?;
+                }
+                correct_entry(cx, invoice, correct)
+            }),
+            Action::Undo(undo) => self.undo(undo),
             Action::ExplainRefund {
                 refund, was_gift, ..
             } => self.decide(id, |cx, invoice| {
@@ -117,12 +136,18 @@ impl Ledger {
             Action::GiveUp { amount, .. } => {
                 self.decide(id, |cx, invoice| give_up(cx, invoice, *amount))
             }
+            Action::Keep {
+                payment, amount, ..
+            } => self.decide(id, |cx, invoice| keep_excess(cx, invoice, payment, *amount)),
             Action::Reopen { amount, reason, .. } => self.decide(id, |cx, invoice| {
                 reopen(cx, invoice, *amount, reason.clone())
             }),
             Action::DecideVoidRow { answer, .. } => self.decide_void_row(id, answer),
             Action::AcceptNewRules { .. } => self.decide(id, accept_new_rules),
-            Action::AcceptRepeats { .. } => self.decide(id, accept_repeats),
+            Action::AcceptRepeats { .. } => self.decide(id, |cx, invoice| {
+                accept_refused_calls(cx, invoice);
+                accept_repeats(cx, invoice)
+            }),
         }
     }
 
@@ -135,9 +160,70 @@ impl Ledger {
         self.on_invoice(id, &(), |cx, invoice, ()| rule(cx, invoice))
     }
 
+    fn undo(&mut self, undo: &UndoAction) -> Result<Reply, Rejection> {
+        let invoice = self.known_invoice(&undo.invoice)?;
+        let account = invoice.account();
+        let undoable = self.undoable(invoice, &account);
+        let charged = undoable
+            .iter()
+            .find(|action| action.number == undo.number && action.kind == ActionKind::Charged)
+            .and_then(|action| account.book.line(action.entry.as_ref()?));
+        self.mend(&undo.invoice, |cx, invoice| {
+            undo_action(cx, invoice, undo, &undoable)?;
+            if let Some(payment) = charged {
+                forget_charged(cx, invoice, payment);
+            }
+            invoice.status_reply()
+        })
+    }
+
+    /// Records a typed refund with its purpose. A refused refund keeps no purpose.
+    fn record_refund(
+        &mut self,
+        money: &RecordMoney,
+        purpose: RefundPurpose,
+    ) -> Result<Reply, Rejection> {
+        let record = &money.record;
+        let before = self
+            .known_invoice(&record.invoice)?
+            .extension
+            .refund_purposes
+            .clone();
+        self.decide(&record.invoice, |cx, invoice| {
+            state_purpose(cx, invoice, &record.id, purpose)?;
+            invoice.status_reply()
+        })?;
+        self.record_typed(money).inspect_err(|_| {
+            self.with_existing_invoice(&record.invoice, |_, invoice| {
+                invoice.change().extension.refund_purposes = before;
+            });
+        })
+    }
+
+    /// Records a typed entry, unless its date is impossible.
+    fn record_typed(&mut self, money: &RecordMoney) -> Result<Reply, Rejection> {
+        let record = &money.record;
+        if let Some(at) = record.at {
+            let date = EntryDate {
+                at,
+                day: self.cx.act.day,
+            };
+            self.with_invoice_or_new(&record.invoice, |cx, invoice| {
+                check_typed_date(cx, invoice, record.kind.payment(), date)
+            })?;
+        }
+        let reply = self.record_or_correct(money)?;
+        if self.invoice(&record.invoice).is_some() {
+            self.with_existing_invoice(&record.invoice, |cx, invoice| {
+                note_typed_return(cx, invoice, &record.id)
+            });
+        }
+        Ok(reply)
+    }
+
     /// Records a typed entry. If an entry of the same kind with this id was struck or undone, the
     /// new one corrects it.
-    fn record_typed(&mut self, money: &RecordMoney) -> Result<Reply, Rejection> {
+    fn record_or_correct(&mut self, money: &RecordMoney) -> Result<Reply, Rejection> {
         let record = &money.record;
         let account = self.invoice(&record.invoice).map(Invoice::account);
         let has_void_one = |account: &Account| {

@@ -15,8 +15,8 @@ use crate::ledger::money::{
 };
 use crate::ledger::operator::{force_release, resolve_charge};
 use crate::ledger::own_charge::{
-    Begin, answer_look_up, finish_own_charge, question_shared_id, report_payment,
-    resolve_by_export, take_permission_back,
+    Begin, answer_look_up, finish_own_charge, note_crossed_news, question_shared_id, report_news,
+    report_payment, resolve_by_export, take_permission_back,
 };
 use crate::ledger::record::{ActContext, Invoice, Phase};
 use crate::ledger::replay::{convert_own_invoices, run_as_released};
@@ -233,6 +233,13 @@ impl Ledger {
             Command::ReportPaymentOfDay(report) => self
                 .with_invoice_or_new(&report.news.invoice, |cx, invoice| {
                     report_payment(cx, invoice, &report.news, Some(report.day))
+                }),
+            Command::ReportNews(report) => {
+                self.on_invoice_or_new(&report.news.invoice, &**report, report_news)
+            }
+            Command::NoteCrossedNews(note) => self
+                .with_invoice_or_new(&note.invoice, |cx, invoice| {
+                    Ok(note_crossed_news(cx, invoice, note))
                 }),
             Command::AnswerLookUp(found) => {
                 self.on_invoice_or_new(&found.key.invoice, &**found, answer_look_up)

@@ -11,8 +11,8 @@ use billing_types::order::{Order, OrderStage};
 use billing_types::own_charge::{BeginRefusal, RefusedBegins};
 use billing_types::own_payment::{Pending, TrackedPayment};
 use billing_types::{
-    Addition, Collection, FencingToken, InvoiceStatus, PersonReason, StopReason, UnpaidCause,
-    WallTime,
+    Addition, Collection, FencingToken, InvoiceStatus, OwnDebt, PersonReason, StopReason,
+    UnpaidCause, WallTime,
 };
 
 use super::deferrals::own_due_at;
@@ -39,6 +39,9 @@ pub(crate) fn case_of(
         && invoice.unresolved_attempt().is_none()
         && !(cx.has(Addition::DeferredQuestions) && awaits_answer(invoice));
     let case = match invoice.phase {
+        Phase::Paid if refuses_other_payer(invoice) && is_refused_for_long(invoice, wall) => {
+            Some(Collection::NeedsPerson(PersonReason::BeginRefused))
+        }
         Phase::Paid | Phase::Cancelled => None,
         Phase::Review(_) => Some(Collection::NeedsPerson(PersonReason::Question)),
         // It becomes FAILED when its attempt ends.
@@ -317,6 +320,30 @@ pub(crate) fn standing_refusals(invoice: &Invoice) -> Option<&RefusedBegins> {
         BeginRefusal::Outdated { .. } | BeginRefusal::Paused => true,
     };
     stands.then_some(refused)
+}
+
+/// Whether the invoice is paid, by another customer or in another currency than this debt has. A
+/// person may have accepted that payment for the payer of the highest version.
+pub(crate) fn is_paid_by_other(invoice: &Invoice, debt: &OwnDebt) -> bool {
+    let is_same =
+        |other: &OwnDebt| other.customer == debt.customer && other.currency == debt.currency;
+    let accepted = invoice
+        .next_debt()
+        .filter(|_| invoice.is_version_accepted());
+    let is_paid = match invoice.phase {
+        Phase::Paid => true,
+        Phase::Review(_) => invoice.account().is_above_lower_total(),
+        Phase::Ready | Phase::Failed | Phase::Cancelled => false,
+    };
+    is_paid && !invoice.debt().iter().chain(accepted).any(is_same)
+}
+
+/// Whether a paid invoice has refused the calls for another payer's debt, which is still unpaid.
+pub(crate) fn refuses_other_payer(invoice: &Invoice) -> bool {
+    let refused = invoice.extension.refused_begins.as_deref();
+    // Earlier releases keep the refusals from before the payment.
+    invoice.extension.other_payer_refused.is_some()
+        && refused.is_some_and(|refused| matches!(&refused.cause, BeginRefusal::OtherDebt(debt) if is_paid_by_other(invoice, debt)))
 }
 
 /// Whether the application's calls have been refused for a day. After a single refusal that time is

@@ -7,7 +7,7 @@ use billing_types::order::UncheckedRepeats;
 use billing_types::own_payment::EarlyNews;
 use billing_types::{PaymentStatus, PersonReason, ReportPayment, rule};
 
-use crate::ledger::money::{open_unrecorded_news, step_outside_review};
+use crate::ledger::money::{has_open_news, step_outside_review};
 use crate::ledger::record::{Invoice, Phase};
 
 /// Returns why a person must look at the invoice in any status, even if it is PAID. A review
@@ -19,7 +19,7 @@ pub(crate) fn open_matter(invoice: &Invoice) -> Option<PersonReason> {
         .has_finding
         .filter(|()| !matches!(invoice.phase, Phase::Review(_)));
     let failed_refunds = invoice.extension.failed_refunds.as_ref();
-    let has_unrecorded = !open_unrecorded_news(invoice).is_empty();
+    let has_unrecorded = has_open_news(invoice);
     let account = invoice.has_journal().then(|| invoice.account());
     let sum = account.as_ref().and_then(|account| account.sums.own);
     let is_overpaid = sum.is_some_and(|sum| sum.open < 0);
@@ -91,14 +91,16 @@ fn defers_version_question(invoice: &Invoice) -> bool {
     matches!(invoice.phase, Phase::Review(_)) && !invoice.has_one_sum()
 }
 
-/// Whether the kept news must not wait for a Begin. Either it has named an attempt that a restore
-/// has lost, or it shows a payment of a cancelled invoice, for which no Begin will come.
+/// Whether the kept news must not wait for a Begin. It has named an attempt that a restore
+/// has lost, or a return, or it shows a payment of a cancelled invoice, for which no Begin will come.
 fn asks_about_early_news(invoice: &Invoice) -> bool {
     let Some(kept) = &invoice.extension.early_news else {
         return false;
     };
     let is_paid = || kept.iter().any(|early| has_money_left(&early.news, kept));
-    invoice.slot.number_last() > 0 || (invoice.phase == Phase::Cancelled && is_paid())
+    invoice.slot.number_last() > 0
+        || invoice.extension.early_return_at.is_some()
+        || (invoice.phase == Phase::Cancelled && is_paid())
 }
 
 /// Whether this is a success, and the kept news does not show that all of its amount was refunded.

@@ -100,7 +100,7 @@ pub(super) fn sum_marker(cx: &Context) -> FactKind {
 /// Lets the invoice wait for a retry, if this entry of an own invoice is a return that a person has
 /// typed.
 pub(super) fn await_retry_after_typed(cx: &Context, invoice: &mut InvoiceHandle, kind: &EntryKind) {
-    if cx.has(Addition::TypedReturnsWait)
+    if cx.has(Addition::OnePath)
         && cx.origin == Origin::Operator
         && invoice.has_own_charges()
         && matches!(kind, EntryKind::Dispute { .. })
@@ -113,10 +113,7 @@ pub(super) fn await_retry_after_typed(cx: &Context, invoice: &mut InvoiceHandle,
 pub(super) fn end_wait_after_undo(cx: &Context, invoice: &mut InvoiceHandle, entry: &Reference) {
     let account = invoice.account();
     let returns = account.book.counted().filter(|line| line.is_dispute());
-    if cx.has(Addition::TypedReturnsWait)
-        && invoice.awaits_retry()
-        && returns.map(Line::id).eq([entry])
-    {
+    if cx.has(Addition::OnePath) && invoice.awaits_retry() && returns.map(Line::id).eq([entry]) {
         invoice.change().extension.awaits_retry = None;
     }
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use billing_account::Account;
 use billing_types::entry::Closing;
 use billing_types::{
-    AttemptNumber, AttemptState, AuditEvent, Awaited, CancelDebt, FactKind, FencingToken,
-    Rejection, Reply, ReviewReason, StopReason,
+    Addition, AttemptNumber, AttemptState, AuditEvent, Awaited, CancelDebt, Fact, FactKind,
+    FencingToken, Rejection, Reply, ReviewReason, StopReason, invalid,
 };
 
 use super::additions::{cancels_credited, may_wait_for_days};
@@ -57,6 +57,7 @@ pub(crate) fn cancel_invoice(
     if is_repeat || awaits_look_up_to_cancel(invoice) || ignores_cancellation(invoice, debt) {
         return invoice.status_reply();
     }
+    check_repeat_after_undo(cx, invoice, debt)?;
     if !is_in_review_for_row_alone(invoice) {
         check_not_charged(invoice)?;
     }
@@ -97,6 +98,7 @@ pub(crate) fn withdraw_invoice(
     if ignores_cancellation(invoice, withdraw) {
         return invoice.status_reply();
     }
+    check_repeat_after_undo(cx, invoice, withdraw)?;
     if needs_withdrawal(invoice)? {
         open_journal(invoice.change());
         suspend_schedule(cx, invoice);
@@ -127,6 +129,37 @@ pub(crate) fn withdraw_invoice(
     suspend_schedule(cx, invoice);
     invoice.change().slot.withdraw();
     request_withdrawal(cx, invoice, withdraw, number)
+}
+
+/// Asks about a cancellation that may repeat one which a person has undone. It then stops an own
+/// invoice and gives nothing up, so that the open sum is listed. A worker's invoice has no such sum,
+/// so the caller is refused.
+fn check_repeat_after_undo(
+    cx: &mut Context,
+    invoice: &Invoice,
+    debt: &CancelDebt,
+) -> Result<(), Rejection> {
+    let journal = invoice.journal();
+    let undoes_cancellation = |fact: &Fact| match fact.kind {
+        FactKind::Undone { position } => {
+            matches!(journal[position as usize].kind, FactKind::Cancelled { .. })
+        }
+        _ => false,
+    };
+    if !cx.has(Addition::OnePath)
+        || cx.act.is_deliberate()
+        || debt.stop_reason.is_some()
+        || !journal.iter().any(undoes_cancellation)
+    {
+        return Ok(());
+    }
+    if invoice.has_own_charges() {
+        cx.act.may_be_repeat = true;
+    } else if !invoice.is_cancelled() {
+        let bound = "true: a person has undone this invoice's cancellation, so this one may be a late repeat";
+        return Err(invalid("confirmed", bound));
+    }
+    Ok(())
 }
 
 /// Records the cancellation, and makes the invoice due at once so that a worker cancels the

@@ -239,10 +239,15 @@ pub(crate) fn open_unrecorded_news(invoice: &Invoice) -> Vec<UnrecordedNews> {
         .collect()
 }
 
+/// Whether a person must check news which the ledger could not record, or could not assign.
+pub(crate) fn has_open_news(invoice: &Invoice) -> bool {
+    !open_unrecorded_news(invoice).is_empty() || invoice.open_crossed_news().next().is_some()
+}
+
 /// Refuses a command that would start another charge while news is not recorded. That news may
 /// be a won dispute.
 pub(crate) fn check_news_recorded(invoice: &Invoice) -> Result<(), Rejection> {
-    if open_unrecorded_news(invoice).is_empty() {
+    if !has_open_news(invoice) {
         return Ok(());
     }
     let bound = "that of an invoice without unrecorded news: `billingctl invoice explain` shows it";

@@ -249,7 +249,7 @@ pub(crate) fn raise_alarm(
 
 /// Notes a transfer or another program's payment for `follow_shared_payments`, because it may
 /// overpay its invoice.
-pub(super) fn note_money_in(cx: &mut Context, invoice: &Invoice, payment: &Reference) {
+pub(crate) fn note_money_in(cx: &mut Context, invoice: &Invoice, payment: &Reference) {
     let payment = (invoice.id.clone(), payment.clone());
     cx.effects.money_in.push(payment);
 }

@@ -31,6 +31,7 @@ mod decisions;
 mod doubts;
 mod early_entries;
 mod entries;
+mod goodwill;
 pub(super) mod journal;
 mod next_step;
 mod older;
@@ -61,16 +62,17 @@ pub(super) use decisions::{
 };
 pub(super) use doubts::{
     BackKind, Direction, check_news_recorded, dates_of_return, direction_of, doubt_money_back,
-    doubt_unclear_reversal, has_assumed_date, has_money_back_of, kind_of_money_back,
+    doubt_unclear_reversal, has_assumed_date, has_money_back_of, has_open_news, kind_of_money_back,
     open_unrecorded_news, store_return_dates, suspect_reversal, twin_entries,
 };
 pub(super) use entries::{
     check_entry, doubt_after_lowering, mark_paid, record_doubted_money_in, record_entry,
     record_money_in, record_outcome,
 };
+pub(super) use goodwill::{append_purpose, keep_purpose, purpose_of};
 pub(super) use journal::{
     append_by_ledger, append_fact, append_from, audit_entry, check_entry_limit, check_facts,
-    check_room, new_fact, open_journal, posting_of, raise_alarm,
+    check_room, new_fact, note_money_in, open_journal, posting_of, raise_alarm,
 };
 pub(super) use next_step::{
     step, step_about_entry, step_about_lost_change, step_about_overpayment, step_outside_review,
@@ -83,8 +85,7 @@ pub(super) use one_sum::is_read_alike;
 pub(super) use payers::{count_payment, has_payer, is_new_of_other_customer, paid_by};
 pub(super) use requeue::{audit_rise, requeue_invoice, retry_invoice};
 pub(super) use returns::{
-    can_only_be_goodwill, count_again, dispute_stage, payment_of, record_return, reverse_entry,
-    verify_entry,
+    count_again, dispute_stage, payment_of, record_return, reverse_entry, verify_entry,
 };
 pub(super) use second_ids::{asks_about_second_id, derived_id};
 pub(super) use status::{MoneyChangeCause, decide_by_balance, needs_review, review_reason};

@@ -10,12 +10,12 @@ use billing_types::{
 use super::additions::{await_retry_after_typed, note_failed_refund};
 use super::change::change_money;
 use super::doubts::doubt_money_back;
+use super::goodwill::{append_purpose, purpose_of};
 use super::journal::{
-    append_by_ledger, append_fact, audit_entry, check_entry_limit, check_room, new_fact,
-    open_journal, posting_of,
+    append_fact, audit_entry, check_entry_limit, check_room, new_fact, open_journal, posting_of,
 };
 use super::status::MoneyChangeCause;
-use crate::ledger::record::{Context, Invoice, InvoiceHandle};
+use crate::ledger::record::{Context, InvoiceHandle};
 
 /// Records a refund or a lost dispute. It counts for at most what such entries have left of the
 /// payment, and an operator cannot type more.
@@ -91,18 +91,10 @@ pub(crate) fn record_return(
             // The invoice was PAID only within this command.
             fact.status = InvoiceStatus::Review;
         }
-        let is_goodwill = counts && !is_dispute && can_only_be_goodwill(invoice);
+        let purpose = purpose_of(invoice, &record.id).filter(|_| !is_dispute);
         open_journal(invoice.change()).push(fact);
-        if is_goodwill {
-            let refund = record.id.clone();
-            append_by_ledger(
-                cx,
-                invoice,
-                FactKind::RefundExplained {
-                    refund,
-                    returned: 0,
-                },
-            );
+        if let Some(purpose) = purpose {
+            append_purpose(cx, invoice, &record.id, purpose);
         }
         doubt_money_back(cx, invoice, &record.id);
         if is_dispute && counts {
@@ -119,14 +111,6 @@ pub(crate) fn record_return(
         }
     });
     invoice.status_reply()
-}
-
-/// Whether the ledger itself takes the invoice's next refund for goodwill.
-pub(crate) fn can_only_be_goodwill(invoice: &Invoice) -> bool {
-    invoice.has_plain_sum()
-        && !invoice.may_be_charged()
-        && invoice.next_debt().is_none()
-        && invoice.account().is_plainly_paid()
 }
 
 /// Notes that the provider shows an entry which an operator has typed. It cannot be undone any

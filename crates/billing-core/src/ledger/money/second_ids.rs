@@ -3,11 +3,12 @@
 
 use std::borrow::Cow;
 
+use billing_account::{Account, Line};
 use billing_leases::{Attempt, Proof};
 use billing_types::own_charge::PaymentAlias;
 use billing_types::{
-    Addition, AttemptNumber, Doubt, EntryKind, FactKind, IdempotencyKey, Posting, RecordEntry,
-    Reference, Rejection, Reply, rule,
+    Addition, AmountMinor, AttemptNumber, Doubt, EntryKind, FactKind, IdempotencyKey, Posting,
+    RecordEntry, Reference, Rejection, Reply, rule,
 };
 
 use super::change::change_money;
@@ -15,7 +16,7 @@ use super::journal::append_fact;
 use super::status::MoneyChangeCause;
 use super::unchecked::audit_named_payment;
 use crate::ledger::attempt::own_key;
-use crate::ledger::record::{Context, Invoice, InvoiceHandle, usable_id};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Returns the id under which to record a payment of attempt `number`. That is the id of an own
 /// attempt's first payment, unless both reports have named different ids of the provider.
@@ -90,7 +91,7 @@ fn has_returned_payment(invoice: &Invoice, number: AttemptNumber) -> bool {
 
 /// Returns the id of a payment that was reported without one.
 pub(crate) fn derived_id(key: &IdempotencyKey) -> Reference {
-    usable_id(&key.to_string())
+    Reference::or_hash(&key.to_string())
 }
 
 /// Whether a new payment id of this attempt is a second one: the attempt is an own one, and has
@@ -130,4 +131,27 @@ pub(super) fn record_second_id(
         },
     );
     invoice.status_reply()
+}
+
+/// Returns the doubt about a new payment of an own invoice that may be a recorded one under a second
+/// id: their amounts are equal, and no attempt is known for one of them.
+///
+/// For example, a holder reports `pi_1` of 49, and a webhook without a reference `ch_1` of 49. A
+/// refund of the 49 "too many" would leave the invoice unpaid.
+pub(super) fn doubt_about_equal_payment(
+    cx: &Context,
+    invoice: &Invoice,
+    account: &Account,
+    new: &Posting,
+) -> Option<Doubt> {
+    let is_at_provider =
+        |posting: &Posting| posting.kind == EntryKind::Payment && posting.share_of.is_none();
+    let may_be_it = |known: &Line| {
+        is_at_provider(&known.posting)
+            && new.amount.map(AmountMinor::get) == Some(known.amount)
+            && !(new.own && known.posting.own)
+    };
+    let asks =
+        cx.has(Addition::EqualPaymentsAsk) && invoice.has_own_charges() && is_at_provider(new);
+    (asks && account.received().any(may_be_it)).then_some(Doubt::MayHaveOtherId)
 }

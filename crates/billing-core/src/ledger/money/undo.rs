@@ -6,8 +6,8 @@
 
 use billing_account::{Account, Line};
 use billing_types::{
-    ActionKind, AmountMinor, AuditEvent, CorrectEntry, EntryDate, EntryKind, Evidence, Fact,
-    FactKind, Origin, Reference, Rejection, Reply, StrikePayment, UndoAction, UndoWarning,
+    ActionKind, Addition, AmountMinor, AuditEvent, CorrectEntry, EntryDate, EntryKind, Evidence,
+    Fact, FactKind, Origin, Reference, Rejection, Reply, StrikePayment, UndoAction, UndoWarning,
     UndoableAction, invalid,
 };
 
@@ -33,9 +33,14 @@ pub(crate) fn undo_action(
         .filter(|fact| fact.recorded_at == undo.recorded_at)
         .ok_or_else(|| invalid("number", "that of an action on this invoice"))?;
     let undone = match &fact.kind {
-        FactKind::Entry(posting) => FactKind::Retracted {
-            entry: posting.id.clone(),
-        },
+        // An undone payment leaves no trace, so that news can bring it after all.
+        FactKind::Entry(posting)
+            if posting.kind != EntryKind::Payment || !cx.has(Addition::OnePath) =>
+        {
+            FactKind::Retracted {
+                entry: posting.id.clone(),
+            }
+        }
         _ => FactKind::Undone {
             position: undo.number,
         },
@@ -47,6 +52,12 @@ pub(crate) fn undo_action(
     let mut rise = None;
     match &fact.kind {
         FactKind::RiseAccepted(accepted) => rise = Some(accepted.clone()),
+        FactKind::Requeued => {
+            let waivers = waivers_of_reopening(&journal, undo.number as usize);
+            facts.extend(waivers.map(|waiver| FactKind::Undone {
+                position: waiver as u32,
+            }));
+        }
         FactKind::VoidRowDecided(_) => {
             let splits = splits_of_answer(&journal, undo.number as usize);
             facts.extend(splits.map(|split| FactKind::Undone {
@@ -107,6 +118,18 @@ fn splits_of_answer(journal: &[Fact], position: usize) -> impl Iterator<Item = u
     })
 }
 
+/// Returns the positions of the facts with which the reopening at this position has given up the rest.
+fn waivers_of_reopening(journal: &[Fact], position: usize) -> impl Iterator<Item = usize> {
+    (position + 1..journal.len()).take_while(move |next| {
+        let fact = &journal[*next];
+        fact.recorded_at == journal[position].recorded_at
+            && matches!(
+                fact.kind,
+                FactKind::Waived(_) | FactKind::RefundExplained { .. }
+            )
+    })
+}
+
 /// Gives a typed entry, or an own invoice's payment in question, another amount or date. A
 /// repeat changes nothing. To bring back an entry that was struck or undone, or an earlier
 /// amount, the act must be confirmed: it may be a late copy of an earlier request.
@@ -122,7 +145,10 @@ pub(crate) fn correct_entry(
         .book
         .line(id)
         .filter(|line| match line.kind() {
-            EntryKind::Payment => is_guess && line.posting.share_of.is_none(),
+            EntryKind::Payment => {
+                let is_charged = account.book.is_plain(line.position) && line.is_typed(&account);
+                (is_guess || is_charged) && line.posting.share_of.is_none()
+            }
             _ => line.is_typed(&account),
         })
         .ok_or_else(|| invalid("entry_id", "that of an entry which a person has typed"))?;

@@ -1,12 +1,12 @@
 //! A person's decisions that concern both a worker's invoice and an own one: whether an attempt has
 //! charged, and the end of a lease or of a need. Those that are only about money are in `money/`.
 
-use billing_account::Question;
+use billing_account::{Account, Question};
 use billing_leases::{LeaseEnd, Proof};
 use billing_types::{
-    AttemptNumber, AttemptState, AuditEvent, Charged, EntryAnswer, EntryDate, FactKind,
-    FencingToken, ForceRelease, Origin, Rejection, Reply, Resolution, ResolveCharge, TimeRange,
-    VoidReason, invalid,
+    Addition, AttemptNumber, AttemptState, AuditEvent, Charged, EntryAnswer, EntryDate, FactKind,
+    FencingToken, ForceRelease, Origin, Reference, Rejection, Reply, Resolution, ResolveCharge,
+    TimeRange, VoidReason, invalid,
 };
 
 use crate::ledger::attempt::{
@@ -19,14 +19,14 @@ use crate::ledger::money::{
     confirm_early_entry, decide_by_balance, record_outcome, resolve_struck,
 };
 use crate::ledger::own_charge::{
-    answer_entry, confirm_own_payment, entry_of, give_up_open_sum, replace_date,
+    answer_entry, check_typed_date, confirm_own_payment, entry_of, give_up_open_sum, replace_date,
     resolve_own_charged, resolve_own_not_charged,
 };
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// Applies an operator's finding that an attempt did or did not charge the customer.
 ///
-/// "Charged" records the payment, even if it was struck before. If the payment is recorded
+/// "Charged" records the payment, even if it was struck before. If a worker's invoice has it
 /// already, the finding confirms it, which can end its review.
 ///
 /// "Not charged" ends the unresolved attempt. The invoice becomes FAILED, unless its balance or
@@ -51,6 +51,7 @@ pub(crate) fn resolve_on(
     resolve: &ResolveCharge,
     date: EntryDate,
 ) -> Result<Reply, Rejection> {
+    check_typed_date(cx, invoice, None, date)?;
     cx.act.at = Some(date.at);
     cx.act.day = date.day;
     resolve_charge(cx, invoice, resolve)?;
@@ -61,7 +62,7 @@ pub(crate) fn resolve_on(
     invoice.status_reply()
 }
 
-/// Records a payment that an operator has found. If it is recorded already, the operator
+/// Records a payment that an operator has found. If a worker's invoice has it already, the operator
 /// thereby confirms that it pays the invoice.
 fn resolve_charged(
     cx: &mut Context,
@@ -79,6 +80,9 @@ fn resolve_charged(
         return invoice.status_reply();
     }
     let account = invoice.account();
+    if cx.has(Addition::OnePath) && invoice.has_own_charges() && is_recorded(&account, id) {
+        return invoice.status_reply();
+    }
     let mut audited = Some(number);
     match (account.book.line(id), account.book.void_of(id)) {
         (_, Some(void)) if void.reason == VoidReason::Struck => {
@@ -136,6 +140,16 @@ fn resolve_charged(
     }
     audit_resolved(cx, invoice, resolve, audited);
     invoice.status_reply()
+}
+
+/// Whether the invoice has this payment, even in question, and no person has struck it.
+fn is_recorded(account: &Account, id: &Reference) -> bool {
+    account.book.line(id).is_some_and(|line| {
+        line.kind().is_money_in()
+            && line
+                .void
+                .is_none_or(|void| void.reason == VoidReason::SecondId)
+    })
 }
 
 /// Ends the unresolved attempt because an operator has found no payment. Refused while the
@@ -211,6 +225,16 @@ fn audit_resolved(
         evidence: resolve.evidence.clone(),
     };
     cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, number);
+}
+
+/// Notes that a person has dealt with the debt whose calls a paid invoice has refused.
+pub(crate) fn accept_refused_calls(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    if invoice.extension.other_payer_refused.is_some() {
+        let extension = &mut invoice.change().extension;
+        extension.other_payer_refused = None;
+        extension.refused_begins = None;
+        cx.audit_decision(&invoice.id, "a person has checked the refused calls");
+    }
 }
 
 /// Notes that a person has checked the failed refunds. Changes nothing without one.

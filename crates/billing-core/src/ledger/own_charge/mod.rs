@@ -24,17 +24,23 @@ mod permission;
 mod state;
 
 pub(super) use invoice::changes::{apply_change, follow_change, own_invoice_of};
+pub(super) use invoice::confirmations::confirm_own_payment;
 pub(super) use invoice::events::{all_entries, event_view_of};
 pub(super) use invoice::versions::{follow_version, raise_version};
 pub(super) use invoice::view::own_charge_view;
-pub(super) use invoice::waivers::{confirm_own_payment, give_up, give_up_open_sum, reopen};
+pub(super) use invoice::waivers::{give_up, give_up_open_sum, keep_excess, reopen};
 pub(super) use next_call::with_next_call;
 pub(super) use payment::answers::{answer_entry, resolve_own_charged};
+pub(super) use payment::crossed_news::note_crossed_news;
 pub(super) use payment::dates::replace_date;
-pub(super) use payment::news::{question_shared_id, record_early_news, report_payment};
-pub(super) use payment::questions::is_own_excess_unsure;
+pub(super) use payment::news::{
+    question_shared_id, record_early_news, report_news, report_payment,
+};
+pub(super) use payment::questions::{is_own_excess_unsure, may_count_payment_twice};
+pub(super) use payment::refund_purposes::state_purpose;
 pub(super) use payment::reversals::is_only_implied;
 pub(super) use payment::tracked::{entry_of, holds_entry};
+pub(super) use payment::typed::{check_typed_date, forget_charged, note_typed_return};
 pub(super) use permission::begin::{answer_without_new_permission, lease_request, permit};
 pub(super) use permission::debt::take_debt;
 pub(super) use permission::finish::{

@@ -47,6 +47,10 @@ pub(super) fn end_by_person(cx: &mut Context, invoice: &mut InvoiceHandle, evide
         retry_in: Some(RetryInMs::NOW),
         counted: false,
     };
+    // The time for which the outcome was unknown is no stall of the next attempt.
+    if cx.has(Addition::OnePath) {
+        invoice.change().extension.unpaid = None;
+    }
     end_own_attempt(cx, invoice, proof, next);
 }
 

@@ -13,7 +13,7 @@ use crate::ledger::attempt::{
 };
 use crate::ledger::collection::own_due_at;
 use crate::ledger::lease::lease_view;
-use crate::ledger::money::{needs_review, open_unrecorded_news};
+use crate::ledger::money::{has_open_news, needs_review};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// Ends a report: brings the review in line with the attempt, and replies with what Begin would
@@ -75,7 +75,7 @@ pub(crate) fn own_refusal(
     // A further request would charge a debt that the application has changed since.
     let has_changed = invoice.next_debt().is_some();
     // News that is not recorded may be a won dispute.
-    let is_stopped = has_changed || !open_unrecorded_news(invoice).is_empty();
+    let is_stopped = has_changed || has_open_news(invoice);
     let is_open = invoice.phase == Phase::Ready && !invoice.has_pending_payment() && !is_stopped;
     if let Some(attempt) = attempt
         && let Some(own) = attempt.own()

@@ -5,8 +5,8 @@ use billing_account::{Account, Line, Question, standing_facts};
 use billing_types::release::JOURNAL;
 use billing_types::{
     ActionKind, Addition, Balance, EntryKind, EntryView, Fact, FactKind, InvoiceId,
-    InvoiceNextStep, JournalView, NextStepKind, Origin, Reference, StopReason, UndoWarning,
-    UndoableAction, VoidReason, rule,
+    InvoiceNextStep, InvoiceStatus, JournalView, NextStepKind, Origin, Reference, StopReason,
+    UndoWarning, UndoableAction, VoidReason, rule,
 };
 
 use super::older::{next_step_v4, stop_reason_v4};
@@ -196,9 +196,12 @@ fn action_of<'a>(
     };
     match &fact.kind {
         FactKind::Entry(posting) => {
-            let line = book.line(&posting.id)?;
+            let line = book
+                .line(&posting.id)
+                .filter(|line| line.position == position)?;
             let kind = match line.kind() {
                 _ if line.void.is_some() || !line.is_typed(account) => return None,
+                EntryKind::Payment if is_only_charged(account, line) => ActionKind::Charged,
                 EntryKind::Payment => return None,
                 EntryKind::Transfer if posting.pays_rest => ActionKind::MarkPaid,
                 EntryKind::Transfer => ActionKind::Transfer,
@@ -294,12 +297,27 @@ fn action_of<'a>(
             (book.total.as_ref()?.position == position).then_some((kind, None, total.total))
         }
         FactKind::VoidRowDecided(_) => Some((ActionKind::VoidRow, None, 0)),
+        FactKind::Requeued
+            if book.is_plain(position) && book.reopened_at.last() == Some(&position) =>
+        {
+            let was_closed = matches!(fact.status, InvoiceStatus::Paid | InvoiceStatus::Cancelled);
+            (was_closed && book.cancellation.is_none()).then_some((ActionKind::Reopening, None, 0))
+        }
         FactKind::LostChangeEnded { due } if is_by_person => {
             Some((ActionKind::StillOwed, None, *due))
         }
         FactKind::ShortfallOwed { amount } => Some((ActionKind::StillOwed, None, amount.get())),
         _ => None,
     }
+}
+
+/// Whether nothing but a person's "charged" shows this payment of an own invoice.
+fn is_only_charged(account: &Account, payment: &Line) -> bool {
+    let mut lines = account.book.lines.iter();
+    account.book.is_plain(payment.position)
+        && payment.moved == 0
+        && payment.posting.share_of.is_none()
+        && !lines.any(|line| line.kind().payment() == Some(payment.id()))
 }
 
 /// Whether a payment, a refund or a transfer of the rest came after this position. Its amount may

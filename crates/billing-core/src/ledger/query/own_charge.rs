@@ -25,6 +25,14 @@ impl Ledger {
         self.cx.extension.last_begin_at
     }
 
+    /// Whether the invoice is in memory, and its debt is stated.
+    #[must_use]
+    pub fn has_debt(&self, id: &InvoiceId) -> bool {
+        self.invoices
+            .peek(id)
+            .is_some_and(|invoice| invoice.submission.is_some())
+    }
+
     /// Refuses an invoice in memory that workers charge, or may charge.
     pub fn check_not_of_workers(&self, id: &InvoiceId) -> Result<(), Rejection> {
         let known = self.invoices.peek(id);

@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use billing_account::{Account, OtherMoneyChange, movements, other_money_changes};
+use billing_account::{Account, OtherMoneyChange, early_returns, movements, other_money_changes};
 use billing_types::{
     AmountMinor, Balance, Currency, EntryView, Fact, FactKind, Movement, ReviewReason,
 };
@@ -205,15 +205,27 @@ impl Invoice {
     /// Returns the money that has come and gone, in the order in which the ledger heard of it.
     pub(crate) fn movements(&self) -> Vec<Movement> {
         // Every change of an invoice asks this for its listing, and most come before any money.
-        if !self.has_balance() && self.charges.is_empty() {
+        if !self.has_balance()
+            && self.charges.is_empty()
+            && self.extension.early_return_at.is_none()
+        {
             return Vec::new();
         }
-        movements(
+        let mut listed = movements(
             &self.journal(),
             self.currency(),
             self.extension.slips_from,
             self.has_own_charges(),
-        )
+        );
+        if let Some((kept, heard_at)) = self
+            .extension
+            .early_news
+            .as_deref()
+            .zip(self.extension.early_return_at)
+        {
+            listed.extend(early_returns(kept, heard_at));
+        }
+        listed
     }
 
     /// Returns the changes of the row's other money, which [`Invoice::movements`] leaves out.

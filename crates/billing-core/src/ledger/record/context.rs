@@ -84,6 +84,13 @@ pub(crate) struct ActContext {
     pub may_be_repeat: bool,
 }
 
+impl ActContext {
+    /// Whether a person means the act now, so that it is no late copy.
+    pub fn is_deliberate(&self) -> bool {
+        self.confirmed || self.has_version
+    }
+}
+
 /// The clocks, counters and switches of the ledger as a whole.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Scalars {

@@ -27,7 +27,7 @@ pub(super) use context::{ActContext, Config, Context, Scalars, ToldChange};
 pub(super) use debt::submission_of;
 pub(super) use invoice_handle::{InvoiceHandle, UNCHANGED, not_found};
 pub(super) use older::balance::BalanceSums;
-pub(super) use payments::{repeated_id, usable_id};
+pub(super) use payments::repeated_id;
 pub(super) use row::highest_accepted;
 pub(super) use shares::RecordedPayment;
 pub(super) use state::{

@@ -2,7 +2,7 @@
 
 use billing_account::standing_facts;
 use billing_leases::{Attempt, Proof};
-use billing_types::own_payment::{Pending, TrackedPayment};
+use billing_types::own_payment::{CrossedNews, Pending, TrackedPayment};
 use billing_types::{AttemptNumber, FactKind, Reference, Rejection, invalid, rule};
 
 use super::state::Invoice;
@@ -11,6 +11,12 @@ impl Invoice {
     /// Whether a bank has returned money since the last retry. No attempt has begun since then.
     pub(crate) fn awaits_retry(&self) -> bool {
         self.extension.awaits_retry.is_some()
+    }
+
+    /// Returns the news that has named another invoice too, and that no person has checked.
+    pub(crate) fn open_crossed_news(&self) -> impl Iterator<Item = &CrossedNews> {
+        let all = self.extension.crossed_news.iter().flatten();
+        all.filter(|news| !news.is_checked)
     }
 
     /// Returns the first payment of this attempt that still counts.
@@ -157,13 +163,5 @@ impl Invoice {
 
 /// Returns the entry id of a payment that is recorded again: `pay_7#2` for the first repeat.
 pub(crate) fn repeated_id(id: &Reference, repeat: u32) -> Reference {
-    usable_id(&format!("{id}#{}", repeat + 1))
-}
-
-/// Returns the text as an id, or its hash if the text is too long.
-pub(crate) fn usable_id(text: &str) -> Reference {
-    Reference::new(text).unwrap_or_else(|_| {
-        let hash = blake3::hash(text.as_bytes()).to_hex();
-        Reference::new(&hash).expect("64 hexadecimal digits")
-    })
+    Reference::or_hash(&format!("{id}#{}", repeat + 1))
 }

@@ -11,8 +11,8 @@
 use billing_types::debt::SharedPayment;
 use billing_types::limits::{ENTRIES_MAX, LISTED_ASKED_MAX, LISTED_INVOICES_MAX};
 use billing_types::{
-    AmountMinor, EntryKind, FactKind, InvoiceId, RecordCustomerPayment, RecordMoney, Reference,
-    Rejection, Reply, invalid, rule,
+    Addition, AmountMinor, EntryKind, FactKind, InvoiceId, RecordCustomerPayment, RecordMoney,
+    Reference, Rejection, Reply, invalid, rule,
 };
 
 use crate::ledger::Ledger;
@@ -20,6 +20,7 @@ use crate::ledger::money::{
     MoneyChangeCause, change_money, check_entry, is_new_of_other_customer, record_early,
     record_entry, waits_for_any_excess,
 };
+use crate::ledger::own_charge::may_count_payment_twice;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, RecordedPayment};
 use crate::ledger::tables::SearchKey;
 use crate::ledger::worker::{note_customer, record_void_payment};
@@ -140,6 +141,9 @@ impl Ledger {
         let (Some(paid), Some(open)) = (self.invoice(holder), self.invoice(other)) else {
             return;
         };
+        if self.cx.has(Addition::EqualPaymentsAsk) && may_count_payment_twice(paid) {
+            return;
+        }
         let account = paid.account();
         let excess = account.sums.excess().min(left_of(paid, id));
         let needed = if payment_lists(paid, id, other) || waits_for_any_excess(&self.cx, open) {

@@ -12,7 +12,7 @@ use billing_types::{AttemptState, ClusterTime, Fact, FencingToken, InvoiceId, In
 
 use super::listings::Listings;
 use crate::cow::CowMap;
-use crate::ledger::collection::open_matter;
+use crate::ledger::collection::{open_matter, refuses_other_payer};
 use crate::ledger::record::{DueKey, IndexEntries, Invoice, Lane};
 use crate::recent::RecentSet;
 
@@ -254,7 +254,8 @@ fn fits_archive(invoice: &Invoice) -> bool {
     let payments = invoice.tracked_payments().len() / PAYMENTS_PER_ATTEMPT;
     let extension = &invoice.extension;
     let dates = extension.return_dates.as_ref().map_or(0, Vec::len) / PAYMENTS_PER_ATTEMPT;
-    let unrecorded = extension.unrecorded_news.as_ref().map_or(0, Vec::len);
+    let unrecorded = extension.unrecorded_news.as_ref().map_or(0, Vec::len)
+        + extension.crossed_news.as_ref().map_or(0, Vec::len);
     // Early news can have a long reference and long evidence.
     let news = 2 * extension.early_news.as_ref().map_or(0, Vec::len) + unrecorded + dates;
     let own = continued + running + payments + news + usize::from(changes);
@@ -266,6 +267,7 @@ fn fits_archive(invoice: &Invoice) -> bool {
         // A dispute of a shared payment changes all of its invoices.
         && invoice.extension.sharing.is_none()
         && open_matter(invoice).is_none()
+&& !refuses_other_payer(invoice)
 }
 
 /// Returns when a worker may claim this IN_DOUBT invoice, or None if only an operator, a

@@ -1,6 +1,7 @@
 //! Reads the commands of a story that need a journal: an operator's actions, and a gate's news.
 
 use billing_core::journal::FactKind;
+use billing_core::own_payment::RefundPurpose;
 use billing_core::{
     Day, Deferral, DisputeStage, IfUnchanged, LostChange, LostChangeKind, ReportDisputeStage,
     ReportLostChange, ReportReading, ReportRise, RowReading, RowSums, SeenInvoice, VoidRowAnswer,
@@ -46,7 +47,9 @@ impl Play {
                 entry: Reference::new(words[1]).unwrap(),
                 answer: match after(words, "is").unwrap() {
                     "standing" => EntryAnswer::Stands,
-                    "reversed" => EntryAnswer::Reversed,
+                    "reversed" => dated(words).map_or(EntryAnswer::Reversed, |at| {
+                        EntryAnswer::ReversedOn(EntryDate { at, day: None })
+                    }),
                     "checked" => EntryAnswer::NewsChecked,
                     other => EntryAnswer::SameAs(Reference::new(other).unwrap()),
                 },
@@ -75,6 +78,11 @@ impl Play {
             "accepts" if words[1] == "rise" => Action::AcceptRise {
                 invoice,
                 open: amount(after(words, "of").unwrap()),
+            },
+            "accepts" if words[1] == "excess" => Action::Keep {
+                invoice,
+                payment: Reference::new(words[2]).unwrap(),
+                amount: amount(after(words, "of").unwrap()),
             },
             "accepts" if words[1] == "loss" => Action::GiveUp {
                 invoice,
@@ -158,6 +166,30 @@ impl Play {
         marker.try_into().ok()
     }
 
+    /// Rewrites `op confirms inv/1 P1` and `op keeps inv/1 P1 of 9` for the release in use. Before
+    /// release 9, both are "charged".
+    pub(super) fn as_answer_of_release(&self, line: &str) -> Option<String> {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let (who, verb, key, entry, rest) = match words.as_slice() {
+            [who, verb @ ("confirms" | "keeps"), key, entry, rest @ ..] => {
+                (who, *verb, key, entry, rest.join(" "))
+            }
+            _ => return None,
+        };
+        let (id, _) = key.split_once('/')?;
+        Some(
+            match (
+                verb,
+                self.ledger.release_in_use() >= billing_core::release::PLAIN_SUM,
+            ) {
+                ("confirms", true) => format!("{who} judges {entry} on {id} is standing"),
+                ("confirms", false) => format!("{who} resolves {key} charged {entry}"),
+                (_, true) => format!("{who} accepts excess {entry} {rest} on {id}"),
+                (_, false) => format!("clerk resolves {key} charged {entry} confirmed"),
+            },
+        )
+    }
+
     /// Reads `form of inv at 2 sends: op retries inv`, where 2 is the version that the form shows.
     pub(super) fn form(&mut self, form: &str, sent: &str) -> (Actor, Command) {
         let words: Vec<&str> = form.split_whitespace().collect();
@@ -201,10 +233,17 @@ pub(super) fn act(action: Action, words: &[&str]) -> Command {
 /// Returns the `Act` that does the same as an older command. `meant` allows a credit note after the
 /// payment, and `unknown` a split to an invoice that is still to come.
 pub(super) fn as_act(command: Command, words: &[&str]) -> Command {
-    let record = |money| Action::Record {
-        money,
-        day: None,
-        even_if_paid: words.contains(&"meant"),
+    let record = |money| match purpose(words) {
+        Some(purpose) => Action::RecordRefund {
+            money,
+            day: None,
+            purpose,
+        },
+        None => Action::Record {
+            money,
+            day: None,
+            even_if_paid: words.contains(&"meant"),
+        },
     };
     let action = match command {
         Command::RecordEntry(entry) => record(RecordMoney {
@@ -291,4 +330,13 @@ fn sum_after(words: &[&str], word: &str) -> Option<u64> {
 
 fn dated(words: &[&str]) -> Option<WallTime> {
     after(words, "dated").map(|time| WallTime(WALL_START_MS + ms(time)))
+}
+
+/// Reads the endings `as goodwill` and `as overpayment` of a refund.
+pub(super) fn purpose(words: &[&str]) -> Option<RefundPurpose> {
+    match after(words, "as")? {
+        "goodwill" => Some(RefundPurpose::Goodwill),
+        "overpayment" => Some(RefundPurpose::Overpayment),
+        _ => None,
+    }
 }

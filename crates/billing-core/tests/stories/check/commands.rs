@@ -12,6 +12,9 @@ impl Play {
         if let Some((form, sent)) = line.split_once(" sends: ") {
             return self.form(form, sent);
         }
+        if let Some(answer) = self.as_answer_of_release(line) {
+            return self.command(&answer);
+        }
         let line = line.replace(',', " ");
         let words: Vec<&str> = line.split_whitespace().collect();
         let (who, rest) = words.split_first().expect("who does it");

@@ -124,6 +124,11 @@ pub(super) fn news(words: &[&str]) -> Command {
         evidence: None,
         status,
     };
+    if let Some(purpose) = actions::purpose(words) {
+        let mut extension = billing_core::extension::NewsExtension::default();
+        extension.purpose = Some(purpose);
+        return Command::ReportNews(Box::new(ReportNews { news, extension }));
+    }
     match day {
         Some(day) => Command::ReportPaymentOfDay(Box::new(ReportPaymentOfDay { news, day })),
         None => Command::ReportPayment(Box::new(news)),

@@ -6,6 +6,7 @@
 //! - `view.rs` and `events.rs` build what clients see.
 
 pub(super) mod changes;
+pub(super) mod confirmations;
 pub(super) mod events;
 pub(super) mod versions;
 pub(super) mod view;

@@ -59,6 +59,7 @@ pub(crate) fn own_charge_view(cx: &Context, invoice: &Invoice) -> Option<OwnChar
         .map(|(second, kept)| (second.clone(), kept.clone()))
         .collect();
     view.unrecorded = open_unrecorded_news(invoice);
+    view.crossed = invoice.open_crossed_news().cloned().collect();
     if cx.has(Addition::LaterNews) {
         show_dates(invoice, &mut view);
     }

@@ -3,34 +3,16 @@
 
 use billing_account::{Account, Line, Question};
 use billing_types::{
-    Addition, AmountMinor, EntryKind, Evidence, Fact, FactKind, Money, Origin, Reference,
-    Rejection, Reply, RequeueInvoice, invalid,
+    AmountMinor, Evidence, Fact, FactKind, Money, Reference, Rejection, Reply, RequeueInvoice,
+    invalid,
 };
 
 use crate::ledger::money::{
-    MoneyChangeCause, append_fact, append_facts, change_money, check_room, needs_review, new_fact,
+    MoneyChangeCause, append_fact, append_facts, change_money, check_room, new_fact,
     requeue_invoice, waiver,
 };
 use crate::ledger::own_charge::no_charge::await_next_call;
-use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
-
-/// What an operator's "charged" does for a payment that counts already.
-enum Confirmation {
-    /// The merchant keeps this much of the excess.
-    Keep(u64),
-    /// Before release 9, the merchant gives up this open sum.
-    GiveUp(u64),
-    /// The question about the payment ends, and no sum changes.
-    EndQuestion,
-    Nothing,
-}
-
-/// What an operator's "charged" has just done. The same command may then be its repeat.
-#[derive(Clone, Copy)]
-enum LastReport {
-    Recorded,
-    Confirmed,
-}
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// Gives up the open sum of a PAID or CANCELLED invoice, and refuses another amount. A repeat
 /// changes nothing.
@@ -158,56 +140,67 @@ pub(crate) fn reopen(
     invoice.status_reply()
 }
 
-/// Takes an operator's "charged" for a payment that counts already. It keeps money
-/// only if the act is confirmed or has a version.
-pub(crate) fn confirm_own_payment(
+/// Keeps money of this payment that is too much. A repeat changes nothing.
+pub(crate) fn keep_excess(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    payment: &Reference,
+    amount: AmountMinor,
+) -> Result<Reply, Rejection> {
+    let account = invoice.account();
+    let mut receipts = account.received().filter(|_| account.book.has_one_sum);
+    let id = invoice.recorded_id_of(payment).unwrap_or(payment).clone();
+    let Some(line) = receipts.find(|line| *line.id() == id) else {
+        let bound = "that of a payment of an invoice which its application charges itself";
+        return Err(invalid("entry_id", bound));
+    };
+    let is_asked = account.question_about(&id).is_none()
+        && (!account.questions.is_empty() || invoice.share_question().is_some());
+    if is_asked || invoice.unresolved_attempt().is_some() {
+        let bound = "that of an invoice without another question: answer that first";
+        return Err(invalid("invoice_id", bound));
+    }
+    let excess = may_keep(&account, line);
+    let is_repeat = account
+        .book
+        .standing_waivers()
+        .last()
+        .is_some_and(|line| line.waiver.kept.as_ref() == Some(&id));
+    if is_repeat && (excess == 0 || !cx.act.is_deliberate()) {
+        return invoice.status_reply();
+    }
+    if amount.get() > excess {
+        return Err(invalid(
+            "amount_minor",
+            format!("at most {excess}, which can be kept of {id}"),
+        ));
+    }
+    check_room(invoice)?;
+    keep(cx, invoice, &account, &id, amount.get());
+    invoice.status_reply()
+}
+
+pub(super) fn keep(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
     account: &Account,
-    payment: &Line,
-) -> Result<(), Rejection> {
-    let id = payment.id();
-    let last_report = last_report_of(invoice, id);
-    let only_records = cx.has(Addition::ChargedOnlyRecords);
-    let is_deliberate = cx.act.confirmed || cx.act.has_version;
-    match confirmation_of(cx, invoice, account, payment, last_report) {
-        Confirmation::Keep(_) if last_report.is_some() && !is_deliberate => {
-            let bound = "set: this payment is confirmed already, and a second confirmation \
-                         keeps the money that is too much";
-            return Err(invalid("confirmed", bound));
-        }
-        // The person may only mean to report a payment that a webhook has just recorded.
-        Confirmation::Keep(kept) if only_records && !is_deliberate => {
-            let money = invoice
-                .currency()
-                .map(|currency| Money::new(kept, currency));
-            let money = money.map_or(kept.to_string(), |money| money.to_string());
-            let bound = format!(
-                "set: {id} is recorded already, and to confirm it keeps the {money} that are too much"
-            );
-            return Err(invalid("confirmed", bound));
-        }
-
-        Confirmation::Keep(kept) => {
-            // A hidden part of the waivers would otherwise replace the money that the merchant
-            // keeps.
-            let shown = account.sums.own.map_or(0, |own| own.given_up);
-            let hidden = (account.waived() - shown).max(0);
-            waive(cx, invoice, account, -kept.cast_signed() - hidden, Some(id));
-        }
-        Confirmation::GiveUp(open) => waive(cx, invoice, account, open.cast_signed(), None),
-        Confirmation::EndQuestion => {
-            change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
-                append_fact(cx, invoice, FactKind::Confirmed { entry: id.clone() });
-            });
-        }
-        Confirmation::Nothing => {}
-    }
-    Ok(())
+    payment: &Reference,
+    amount: u64,
+) {
+    // A hidden part of the waivers would otherwise replace the money that the merchant keeps.
+    let shown = account.sums.own.map_or(0, |own| own.given_up);
+    let hidden = (account.waived() - shown).max(0);
+    waive(
+        cx,
+        invoice,
+        account,
+        -amount.cast_signed() - hidden,
+        Some(payment),
+    );
 }
 
 /// Records and audits a person's waiver.
-fn waive(
+pub(super) fn waive(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
     account: &Account,
@@ -233,7 +226,7 @@ fn audit_waiver(cx: &mut Context, invoice: &Invoice, amount: u64, kept: Option<&
 
 /// Returns how much of the excess a person may keep with this payment. One payment too many must be
 /// refunded or struck, so that is 0 for several payments, unless the excess was once owed.
-fn may_keep(account: &Account, payment: &Line) -> u64 {
+pub(super) fn may_keep(account: &Account, payment: &Line) -> u64 {
     let excess = account.balance.to_refund;
     let given_up = account
         .sums
@@ -245,55 +238,6 @@ fn may_keep(account: &Account, payment: &Line) -> u64 {
         Some(Question::PaidBeforeCancellation) => excess.min(given_up).min(payment.left()),
         None if may_keep_all => excess,
         Some(_) | None => 0,
-    }
-}
-
-/// Decides what an operator's "charged" does for a payment that counts already. It answers the
-/// question about that payment. If the invoice has no question, it decides about the sum.
-fn confirmation_of(
-    cx: &Context,
-    invoice: &Invoice,
-    account: &Account,
-    payment: &Line,
-    last_report: Option<LastReport>,
-) -> Confirmation {
-    let question = account.question_about(payment.id());
-    let has_question = !account.questions.is_empty()
-        || account.rule_change.is_some()
-        || invoice.share_question().is_some();
-    let kept = may_keep(account, payment);
-    let open = account.sums.uncollected();
-    // A review without a question waits for this command.
-    let is_awaited = matches!(invoice.phase, Phase::Review(_)) && !needs_review(invoice);
-    match (question, last_report) {
-        _ if invoice.unresolved_attempt().is_some() => Confirmation::Nothing,
-        (None, _) if has_question => Confirmation::Nothing,
-        _ if kept > 0 => Confirmation::Keep(kept),
-        (_, Some(LastReport::Confirmed)) => Confirmation::Nothing,
-        // These have other answers.
-        (Some(Question::PaidBeforeCancellation | Question::Short), _) => Confirmation::Nothing,
-        (Some(_), _) => Confirmation::EndQuestion,
-        (None, None) if open > 0 && !cx.has(Addition::ChargedOnlyRecords) => {
-            Confirmation::GiveUp(open)
-        }
-        (None, _) if is_awaited => Confirmation::EndQuestion,
-        (None, _) => Confirmation::Nothing,
-    }
-}
-
-/// Returns the newest change of the journal, if that is an operator's "charged" for this payment.
-fn last_report_of(invoice: &Invoice, id: &Reference) -> Option<LastReport> {
-    let journal = invoice.journal();
-    // The facts that come with an entry.
-    let is_remark =
-        |fact: &&Fact| matches!(fact.kind, FactKind::Debit { .. } | FactKind::Dated { .. });
-    let fact = journal.iter().rfind(|fact| !is_remark(fact))?;
-    match &fact.kind {
-        FactKind::Confirmed { entry } if entry == id => Some(LastReport::Confirmed),
-        FactKind::Entry(posting) if posting.id == *id && posting.kind == EntryKind::Payment => {
-            (fact.origin == Origin::Operator).then_some(LastReport::Recorded)
-        }
-        _ => None,
     }
 }
 

@@ -1,14 +1,15 @@
 //! Takes a person's answers about the entries of an own invoice, and keeps the news that the ledger
 //! could not record until a person has checked it.
 
-use billing_account::Question;
+use billing_account::{Account, Line, Question};
 use billing_leases::Attempt;
 use billing_types::limits::UNRECORDED_NEWS_MAX;
 use billing_types::{
-    Addition, AttemptNumber, Charged, Doubt, EntryAnswer, FactKind, Reference, Rejection, Reply,
-    UnrecordedNews, invalid,
+    Addition, AttemptNumber, Charged, Doubt, EntryAnswer, FactKind, Origin, Reference, Rejection,
+    Reply, UnrecordedNews, invalid,
 };
 
+use super::crossed_news::check_crossed_news;
 use super::life_cycle::record_status;
 use super::questions::{claim_doubted_payment, claim_returned_payment, is_second_id_in_question};
 use super::reversals::{follow_return_dates, note_date_of_return};
@@ -17,13 +18,16 @@ use super::tracked::{
     Report, Source, attempt_of, end_pending, entry_of, holds_entry, is_unresolved, loss_of,
     succeeded,
 };
+use super::typed::check_typed_date;
 use crate::ledger::attempt::review_if_unanswered;
+use crate::ledger::collection::asks_about_version;
 use crate::ledger::money::{
-    Direction, MoneyChangeCause, append_fact, audit_entry, change_money, check_room, direction_of,
-    doubt_money_back, doubt_unclear_reversal, note_unchecked_payment, open_unrecorded_news,
+    Direction, MoneyChangeCause, append_fact, audit_entry, change_money, check_room,
+    confirm_early_entry, direction_of, doubt_money_back, doubt_unclear_reversal, needs_review,
+    note_money_in, note_unchecked_payment, open_unrecorded_news,
 };
 use crate::ledger::own_charge::invoice::versions::accept_version;
-use crate::ledger::record::{Context, InvoiceHandle};
+use crate::ledger::record::{Context, InvoiceHandle, Phase};
 
 /// Records the answer. A repeat changes no money. Refuses an invoice that workers charge.
 pub(crate) fn answer_entry(
@@ -39,7 +43,16 @@ pub(crate) fn answer_entry(
     match answer {
         EntryAnswer::SameAs(other) => join_payments(cx, invoice, entry, other)?,
         EntryAnswer::Stands => confirm_entry(cx, invoice, entry)?,
-        EntryAnswer::Reversed => answer_direction(cx, invoice, entry, Direction::Reversed)?,
+        EntryAnswer::Reversed => {
+            cx.act.at = cx.has(Addition::OnePath).then(|| cx.wall_earliest());
+            answer_direction(cx, invoice, entry, Direction::Reversed)?;
+        }
+        EntryAnswer::ReversedOn(date) => {
+            check_typed_date(cx, invoice, Some(entry), *date)?;
+            cx.act.at = Some(date.at);
+            answer_direction(cx, invoice, entry, Direction::Reversed)?;
+        }
+        EntryAnswer::NewsChecked if check_crossed_news(cx, invoice, entry) => {}
         EntryAnswer::NewsChecked => clear_unrecorded_news(cx, invoice, entry)?,
     }
     invoice.status_reply()
@@ -76,12 +89,51 @@ fn confirm_entry(
             Ok(())
         }
         _ if line.kind().payment().is_some() => answer_direction(cx, invoice, id, Direction::Taken),
+        _ if line.counts && cx.has(Addition::OnePath) => confirm_money(cx, invoice, &account, line),
         None if line.counts => Ok(()),
         _ => Err(invalid(
             "entry_id",
             "that of a second id, a return or a refund",
         )),
     }
+}
+
+/// Takes a person's word that a payment, a transfer or a credit note belongs to this invoice. That
+/// ends the question about it, or about another customer's version, and changes no sum.
+fn confirm_money(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    account: &Account,
+    line: &Line,
+) -> Result<(), Rejection> {
+    let id = line.id();
+    if account.asks(Question::MoneyBack) {
+        let bound =
+            "that of an invoice without a question about a return or a refund: answer that first";
+        return Err(invalid("invoice_id", bound));
+    }
+    // A review without a question waits for this answer.
+    let is_awaited = matches!(invoice.phase, Phase::Review(_)) && !needs_review(invoice);
+    match account.question_about(id) {
+        Some(Question::OtherDebt | Question::MaybeSubtracted) => {
+            return confirm_early_entry(cx, invoice, account, id).map(drop);
+        }
+        // These have other answers.
+        Some(Question::PaidBeforeCancellation | Question::Short) => return Ok(()),
+        None if asks_about_version(invoice) && line.is_received() => accept_version(invoice),
+        None if !is_awaited || invoice.unresolved_attempt().is_some() => return Ok(()),
+        Some(_) | None => {}
+    }
+    check_room(invoice)?;
+    cx.audit_decision(&invoice.id, &format!("a person has confirmed {id}"));
+    change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
+        append_fact(cx, invoice, FactKind::Confirmed { entry: id.clone() });
+    });
+    // An excess that was in question may be meant for another invoice.
+    for payment in account.received().filter(|line| line.is_from_outside()) {
+        note_money_in(cx, invoice, payment.id());
+    }
+    Ok(())
 }
 
 /// Takes a person's word about which way the money of a return or a refund has last moved.
@@ -202,7 +254,7 @@ pub(crate) fn resolve_own_charged(
             "that of an invoice without a question about a return or a refund: answer that first";
         return Err(invalid("invoice_id", bound));
     }
-    if holds_entry(invoice, entry) {
+    if holds_entry(invoice, entry) && !cx.has(Addition::OnePath) {
         accept_version(invoice);
     }
     let id = invoice.provider_id_of(entry).clone();
@@ -233,7 +285,17 @@ pub(crate) fn resolve_own_charged(
         return Ok(false);
     }
     let attempt = attempt_of(invoice, &id).or(is_own.then_some(number));
-    let report = Report::new(&id, attempt, Source::Person);
+    let mut report = Report::new(&id, attempt, Source::Person);
+    if cx.has(Addition::OnePath) && !is_open && !invoice.is_pending(&id) {
+        // The payment was returned. This word may be older than that, as a webhook may.
+        let account = invoice.account();
+        let first = account.book.line(entry);
+        if cx.act.at.is_none() && first.is_some_and(|line| line.origin == Origin::Operator) {
+            return Ok(false);
+        }
+        report.source = Source::News;
+        report.at = cx.act.at;
+    }
     record_status(
         cx,
         invoice,

@@ -10,14 +10,18 @@
 //! - `tracked.rs` keeps the payments that the journal does not have.
 
 pub(super) mod answers;
+pub(super) mod crossed_news;
 pub(super) mod dates;
+pub(super) mod early_news;
 pub(super) mod life_cycle;
 mod money_back;
 pub(super) mod news;
 pub(super) mod outcome;
 pub(super) mod pending;
 pub(super) mod questions;
+pub(super) mod refund_purposes;
 pub(super) mod reversals;
 mod second_ids;
 mod success;
 pub(super) mod tracked;
+pub(super) mod typed;

@@ -7,7 +7,9 @@ use billing_types::{
 };
 
 use super::dates::replace_assumed_date;
-use super::questions::{claim_returned_payment, is_second_id_in_question, question_payment};
+use super::questions::{
+    claim_returned_payment, is_second_id_in_question, may_have_other_id, question_payment,
+};
 use super::reversals::{follow_return_dates, note_date_of_return, reverse_money_back};
 use super::second_ids::{own_payment_beside, payment_that_may_be};
 use super::success::record_implied_success;
@@ -128,7 +130,9 @@ fn add_money_back(
         }
         Some(_) => None,
     };
-    if let Some(other) = other.filter(|_| !is_second_id_in_question(invoice, id)) {
+    let is_asked = is_second_id_in_question(invoice, id)
+        || (cx.has(Addition::EqualPaymentsAsk) && may_have_other_id(invoice, &entry));
+    if let Some(other) = other.filter(|_| !is_asked) {
         question_payment(cx, invoice, other, Doubt::MayHaveOtherId);
     }
     Ok(())

@@ -1,23 +1,19 @@
 //! Takes later news about an own payment: finds its attempt, and passes it to its status's rule.
-//!
-//! News that comes before its invoice is kept until the debt is stated. Such news is about a
-//! payment at the checkout, or about an invoice from before billingd. Most of these invoices are
-//! never asked for, so their record is hidden and moves to the archive. It draws no conclusion
-//! until then, because it knows neither the total nor the currency.
 
 use billing_leases::Attempt;
-use billing_types::limits::{DAY_MS, EARLY_NEWS_MAX, REFERENCES_TRIED};
-use billing_types::own_payment::EarlyNews;
+use billing_types::limits::{DAY_MS, REFERENCES_TRIED};
 use billing_types::{
-    Addition, AttemptNumber, AuditEvent, Awaited, Bound, Charged, Day, Detail, Doubt, Evidence,
-    FencingToken, IdempotencyKey, Owner, PaymentStatus, QuestionPayment, Reference, Rejection,
-    Reply, ReportPayment, Resolution, TimeRange, UnrecordedNews, invalid, rule,
+    Addition, AttemptNumber, AuditEvent, Charged, Day, Detail, Doubt, Evidence, FencingToken,
+    IdempotencyKey, PaymentStatus, QuestionPayment, Rejection, Reply, ReportNews, ReportPayment,
+    Resolution, TimeRange, UnrecordedNews, invalid, rule,
 };
 
 use super::answers::note_unrecorded_news;
 use super::dates::replace_assumed_date;
+use super::early_news::keep_early_news;
 use super::life_cycle::record_status;
 use super::questions::question_payment;
+use super::refund_purposes::state_purpose;
 use super::tracked::{
     Report, Source, attempt_of, entry_of, holds_entry, track_payment, unnamed_payment_of,
 };
@@ -56,6 +52,20 @@ pub(crate) fn report_payment(
         Some(_) | None => record_news(cx, invoice, news, day)?,
     }
     Ok(own_reply(cx, invoice))
+}
+
+/// Like [`report_payment`], with the newer fields of news.
+pub(crate) fn report_news(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    report: &ReportNews,
+) -> Result<Reply, Rejection> {
+    if let (PaymentStatus::Refunded(refund), Some(purpose)) =
+        (&report.news.status, report.extension.purpose)
+    {
+        state_purpose(cx, invoice, &refund.id, purpose)?;
+    }
+    report_payment(cx, invoice, &report.news, report.extension.day)
 }
 
 /// Records the news. If that is about money that has gone back, and the ledger cannot record it,
@@ -103,7 +113,7 @@ fn try_news(
     let report = Report {
         payment,
         attempt,
-        source: if news.is_checked {
+        source: if news.is_checked && !(news.at.is_some() && cx.has(Addition::OnePath)) {
             Source::Person
         } else {
             Source::News
@@ -204,81 +214,13 @@ fn named_attempt(cx: &Context, invoice: &Invoice, news: &ReportPayment) -> Optio
         })
 }
 
-/// Keeps the news, unless it is kept already. `lost_attempt` is set if it has the reference of
-/// this invoice's attempt, which a restore must have lost. The invoice then needs a person.
-fn keep_early_news(
-    cx: &mut Context,
-    invoice: &mut InvoiceHandle,
-    news: &ReportPayment,
-    day: Option<TimeRange>,
-    lost_attempt: Option<AttemptNumber>,
-) -> Result<(), Rejection> {
-    let mut news = news.clone();
-    // `expected_in_ms` is relative to the report. Without it, repeats compare equal, and the first
-    // Begin uses no stale value.
-    if let PaymentStatus::Pending { expected_in_ms } = &mut news.status {
-        *expected_in_ms = None;
-    }
-    let early = EarlyNews { news, day };
-    let kept = invoice.extension.early_news.as_deref().unwrap_or_default();
-    if kept.contains(&early) {
-        return Ok(());
-    }
-    if kept.len() >= EARLY_NEWS_MAX && cx.has(Addition::EarlyFailuresYield) {
-        forget_oldest_failure(invoice, &early.news.payment);
-    }
-    let kept = invoice.extension.early_news.as_deref().unwrap_or_default();
-    Bound::ChargesPerInvoice.check(kept.len(), EARLY_NEWS_MAX)?;
-    let words = format!(
-        "news about payment {} waits for the invoice",
-        early.news.payment
-    );
-    cx.audit_decision(&invoice.id, &words);
-    give_to_application(invoice);
-    let changed = invoice.change();
-    let kept = changed.extension.early_news.get_or_insert_default();
-    kept.reserve_exact(1);
-    kept.push(early);
-    if let Some(number) = lost_attempt {
-        changed.slot.use_up_number(number);
-        changed.await_debt(&Awaited {
-            owner: Some(Owner::Api),
-            ..Awaited::default()
-        });
-    }
-    Ok(())
-}
-
-/// Drops the kept news of the oldest payment that has failed, and has never moved money.
-fn forget_oldest_failure(invoice: &mut InvoiceHandle, except: &Reference) {
-    let kept = invoice.extension.early_news.as_deref().unwrap_or_default();
-    let has_only_failed = |payment: &Reference| {
-        let statuses = kept.iter().filter(|early| early.news.payment == *payment);
-        let mut statuses = statuses.map(|early| &early.news.status).rev();
-        matches!(statuses.next(), Some(PaymentStatus::Failed(_)))
-            && statuses.all(|status| {
-                matches!(
-                    status,
-                    PaymentStatus::Failed(_) | PaymentStatus::Pending { .. }
-                )
-            })
-    };
-    let mut payments = kept.iter().map(|early| &early.news.payment);
-    if let Some(failed) = payments
-        .find(|payment| *payment != except && has_only_failed(payment))
-        .cloned()
-        && let Some(kept) = &mut invoice.change().extension.early_news
-    {
-        kept.retain(|early| early.news.payment != failed);
-    }
-}
-
 /// Records the kept news in its order of arrival, once the debt is stated.
 pub(crate) fn record_early_news(cx: &mut Context, invoice: &mut InvoiceHandle) {
     if invoice.extension.early_news.is_none() || invoice.submission.is_none() {
         return;
     }
     let kept = invoice.change().extension.early_news.take();
+    invoice.change().extension.early_return_at = None;
     for early in kept.iter().flatten().filter(|_| rule!(EarlyNewsCounts)) {
         // The limit on early news is below those of an invoice, so none of it is refused.
         let _ = record_news(cx, invoice, &early.news, early.day);

@@ -8,7 +8,7 @@ use billing_types::{
 
 use super::tracked::{attempt_of, entry_of, is_unresolved, unnamed_payment_of};
 use crate::ledger::collection::{asks_about_version, awaits_payment_for_version};
-use crate::ledger::money::{MoneyChangeCause, append_fact, change_money, open_unrecorded_news};
+use crate::ledger::money::{MoneyChangeCause, append_fact, change_money, has_open_news};
 use crate::ledger::own_charge::additions::stored_doubt;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
@@ -131,7 +131,7 @@ pub(super) fn settle_by_entry(
 pub(crate) fn is_own_excess_unsure(invoice: &Invoice) -> bool {
     may_count_payment_twice(invoice)
         || may_have_guessed_amount(invoice)
-        || !open_unrecorded_news(invoice).is_empty()
+        || has_open_news(invoice)
         || (invoice.has_one_sum() && asks_about_version(invoice))
         || (invoice.may_be_charged() && awaits_payment_for_version(invoice))
 }
@@ -150,16 +150,19 @@ fn may_have_guessed_amount(invoice: &Invoice) -> bool {
 
 /// Whether two entries may be one own payment, and no operator has answered yet. For example, a
 /// holder reports a payment without its id, and a webhook names the id without the reference.
-fn may_count_payment_twice(invoice: &Invoice) -> bool {
+pub(crate) fn may_count_payment_twice(invoice: &Invoice) -> bool {
     let has_unnamed = invoice.attempts().any(|attempt| {
         attempt.own().is_some() && unnamed_payment_of(invoice, Some(attempt.number)).is_some()
     });
     let account = invoice.account();
-    let may_have_other_id = |entry| {
-        let doubt = account.book.line(entry).and_then(|line| line.doubt);
-        matches!(doubt, Some((Doubt::MayHaveOtherId, _)))
-    };
     account.questions.iter().any(|(entry, _)| {
-        has_unnamed || may_have_other_id(entry) || invoice.repeated_payment(entry) != entry
+        has_unnamed || may_have_other_id(invoice, entry) || invoice.repeated_payment(entry) != entry
     })
+}
+
+/// Whether the ledger asks if this payment and another one are the same.
+pub(super) fn may_have_other_id(invoice: &Invoice, entry: &Reference) -> bool {
+    let account = invoice.account();
+    let doubt = account.book.line(entry).and_then(|line| line.doubt);
+    account.question_about(entry).is_some() && matches!(doubt, Some((Doubt::MayHaveOtherId, _)))
 }

@@ -16,9 +16,9 @@ use super::second_ids::{join_payments, payment_that_may_be};
 use super::success::record_implied_success;
 use super::tracked::{Report, Source, entry_of, holds_entry, note_date};
 use crate::ledger::money::{
-    BackKind, Direction, MoneyChangeCause, append_by_ledger, await_retry, can_only_be_goodwill,
+    BackKind, Direction, MoneyChangeCause, append_by_ledger, append_purpose, await_retry,
     change_money, count_again, dates_of_return, direction_of, doubt_money_back, has_assumed_date,
-    kind_of_money_back, reverse_entry, store_return_dates, suspect_reversal,
+    kind_of_money_back, purpose_of, reverse_entry, store_return_dates, suspect_reversal,
 };
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
@@ -178,7 +178,7 @@ pub(super) fn reverse_money_back(
         invoice: invoice.id.clone(),
         payment: payment.clone(),
         news,
-        at: reversed.map(TimeRange::middle),
+        at: cx.act.at.or(reversed.map(TimeRange::middle)),
     };
     reverse_entry(cx, invoice, &account, &report)?;
     if !matches!(kind, EntryKind::Dispute { .. }) {
@@ -226,21 +226,11 @@ fn take_money_again(
         .iter_mut()
         .for_each(|ids| ids.retain(|id| id != line.id()));
     failed.take_if(|ids| ids.is_empty());
-    let is_goodwill = line.is_refund()
-        && invoice.account().book.is_plain(line.position)
-        && can_only_be_goodwill(invoice);
+    let purpose = purpose_of(invoice, line.id());
     change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
         count_again(cx, invoice, &again);
-        if is_goodwill {
-            let refund = line.id().clone();
-            append_by_ledger(
-                cx,
-                invoice,
-                FactKind::RefundExplained {
-                    refund,
-                    returned: 0,
-                },
-            );
+        if let Some(purpose) = purpose {
+            append_purpose(cx, invoice, line.id(), purpose);
         }
         doubt_money_back(cx, invoice, line.id());
     });

@@ -16,6 +16,7 @@ use super::tracked::{
 use crate::ledger::attempt::ReportedAttempt;
 use crate::ledger::money::{
     append_fact, asks_about_second_id, posting_of, record_doubted_money_in, record_outcome,
+    verify_entry,
 };
 use crate::ledger::own_charge::additions::{doubt_with_guess, stored_doubt};
 use crate::ledger::own_charge::permission::unsent::has_former_payer;
@@ -130,6 +131,13 @@ pub(super) fn repeat_success(
     } else if !has_ended_before(invoice, id) || order_of(invoice, &report) == Order::Later {
         // After a failure or a return, an older success is one more late copy of the first.
         end_pending(invoice.change(), id, report.at);
+    }
+    // A person can no longer undo a payment that the provider has reported.
+    if cx.has(Addition::OnePath) && report.source != Source::Person {
+        let account = invoice.account();
+        if let Some(line) = account.book.line(&charged.reference) {
+            verify_entry(cx, invoice, &account, line, None);
+        }
     }
     let is_first_entry = charged.reference == *report.payment;
     if let Some(number) = report.attempt

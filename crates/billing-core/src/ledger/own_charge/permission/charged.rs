@@ -16,7 +16,7 @@ use crate::ledger::own_charge::payment::questions::{
 use crate::ledger::own_charge::payment::tracked::{
     Report, Source, attempt_of, entry_of, loss_of, succeeded,
 };
-use crate::ledger::record::{Context, Invoice, InvoiceHandle, usable_id};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 pub(super) fn record_own_payment(
     cx: &mut Context,
@@ -107,7 +107,7 @@ fn record_lost_payment(
     finish: &FinishOwnCharge,
     payment: &OwnPayment,
 ) -> Result<(), Rejection> {
-    let derived = || usable_id(&format!("{}.{}", finish.key, finish.token));
+    let derived = || Reference::or_hash(&format!("{}.{}", finish.key, finish.token));
     let id = payment.id.clone().unwrap_or_else(derived);
     let mut record = RecordEntry::new(&invoice.id, &id, EntryKind::Payment);
     record.amount = payment.amount;

@@ -5,7 +5,9 @@ use billing_types::{
     invalid, rule,
 };
 
-use super::refusals::{check_own_lease, note_answer_to_begin, refuse_begin};
+use super::refusals::{
+    check_own_lease, note_answer_to_begin, refusal_of_other_payer, refuse_begin,
+};
 use super::request::Begin;
 use crate::ledger::money::state_debt;
 use crate::ledger::own_charge::invoice::versions::with_total;
@@ -49,7 +51,10 @@ pub(crate) fn take_debt(
             return Ok(Some(refuse_begin(cx, invoice, begin, state)));
         }
         Standing::Other(expected) => {
-            let state = other_debt_state(cx, invoice, &expected, &begin.debt)?;
+            let state = match refusal_of_other_payer(cx, invoice, begin) {
+                Some(refusal) => refusal,
+                None => other_debt_state(cx, invoice, &expected, &begin.debt)?,
+            };
             note_answer_to_begin(cx, invoice, begin, Some(&state));
             return Ok(Some(Reply::OwnChargeState(Box::new(state))));
         }

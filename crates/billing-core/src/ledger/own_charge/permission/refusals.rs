@@ -3,12 +3,11 @@
 
 use billing_types::own_charge::{BeginRefusal, RefusedBegins};
 use billing_types::{
-    Addition, OwnChargeState, OwnDebt, OwnLease, OwnPermission, Rejection, Reply, RequestId,
-    invalid, rule,
+    Addition, OwnChargeState, OwnLease, OwnPermission, Rejection, Reply, RequestId, invalid, rule,
 };
 
 use super::request::Begin;
-use crate::ledger::collection::standing_refusals;
+use crate::ledger::collection::{is_paid_by_other, standing_refusals};
 use crate::ledger::own_charge::invoice::versions::{reply_with, with_total};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
@@ -67,28 +66,27 @@ pub(super) fn refuse_begin(
 }
 
 /// Replaces "paid" with a refusal, if the Begin names another customer or currency than the one
-/// that has paid. A person may have accepted that payment for the highest version's payer.
+/// that has paid.
 fn hide_other_payers_payment(
     cx: &Context,
     invoice: &Invoice,
     begin: &Begin<'_>,
     state: OwnChargeState,
 ) -> OwnChargeState {
-    if !matches!(state, OwnChargeState::Paid { .. }) || !cx.has(Addition::OtherPayersRefused) {
-        return state;
+    match state {
+        OwnChargeState::Paid { .. } => refusal_of_other_payer(cx, invoice, begin).unwrap_or(state),
+        _ => state,
     }
-    let is_callers = |debt: &OwnDebt| {
-        debt.customer == begin.debt.customer && debt.currency == begin.debt.currency
-    };
-    let accepted = invoice
-        .next_debt()
-        .filter(|_| invoice.is_version_accepted());
-    let Some(paid) = invoice
-        .debt()
-        .filter(|paid| !is_callers(paid) && !accepted.is_some_and(is_callers))
-    else {
-        return state;
-    };
+}
+
+/// Returns the refusal of a Begin that names another customer or currency than the invoice's money.
+pub(super) fn refusal_of_other_payer(
+    cx: &Context,
+    invoice: &Invoice,
+    begin: &Begin<'_>,
+) -> Option<OwnChargeState> {
+    let is_other = cx.has(Addition::OtherPayersRefused) && is_paid_by_other(invoice, &begin.debt);
+    let paid = invoice.debt().filter(|_| is_other)?;
     let (field, payer) = if paid.currency == begin.debt.currency {
         ("customer_id", paid.customer.to_string())
     } else {
@@ -98,15 +96,11 @@ fn hide_other_payers_payment(
         "{payer}, as recorded for invoice {}. Its payment is not for this debt. Another debt needs an id of its own",
         invoice.id
     );
-    OwnChargeState::OtherDebt {
+    let status = invoice.status();
+    Some(OwnChargeState::OtherDebt {
         why: invalid(field, bound),
-        state: Box::new(with_total(
-            invoice,
-            OwnChargeState::NeedsPerson {
-                status: invoice.status(),
-            },
-        )),
-    }
+        state: Box::new(with_total(invoice, OwnChargeState::NeedsPerson { status })),
+    })
 }
 
 pub(super) fn grant_begin(
@@ -139,12 +133,15 @@ pub(super) fn note_answer_to_begin(
     }
     let wall = cx.wall_earliest();
     cx.extension.last_begin_at = Some(wall);
-    if !invoice.is_open_debt() {
+    let cause = refusal.and_then(|state| lasting_cause(begin, state));
+    // The payer's own calls say nothing about another payer's debt.
+    let is_other_payer = cx.has(Addition::OtherPayersRefused)
+        && matches!(&cause, Some(BeginRefusal::OtherDebt(debt)) if is_paid_by_other(invoice, debt));
+    if !invoice.is_open_debt() && !is_other_payer {
         return;
     }
     // Another instance may hold the lease only to be refused too.
     let is_held = matches!(refusal, Some(OwnChargeState::Held { .. }));
-    let cause = refusal.and_then(|state| lasting_cause(begin, state));
     let before = standing_refusals(invoice);
     let refused = cause.map(|cause| RefusedBegins {
         cause,
@@ -153,6 +150,9 @@ pub(super) fn note_answer_to_begin(
     });
     if !is_held && refused.as_ref() != invoice.extension.refused_begins.as_deref() {
         invoice.change().extension.refused_begins = refused.map(Box::new);
+    }
+    if is_other_payer && invoice.extension.other_payer_refused.is_none() {
+        invoice.change().extension.other_payer_refused = Some(());
     }
     let called_at = invoice.extension.called_at.unwrap_or_default();
     if called_at.ms_until(wall) >= CALL_PRECISION_MS {

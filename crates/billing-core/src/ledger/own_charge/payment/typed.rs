@@ -1,0 +1,85 @@
+//! Checks the dates that a person types, and follows a typed entry or its undo as news would be.
+
+use billing_account::Line;
+use billing_types::limits::DAY_MS;
+use billing_types::{Addition, EntryDate, Reference, Rejection, WallTime, invalid};
+
+use super::tracked::{attempt_of, note_date, track_payment};
+use crate::ledger::money::has_assumed_date;
+use crate::ledger::own_charge::no_charge::contradict_person;
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
+
+/// A typed day has its noon as its time. In some time zone, it begins or ends this far from that.
+const DAY_REACH_MS: u64 = DAY_MS + DAY_MS / 12;
+/// The clock of a person's computer may be this far off.
+const CLOCK_ERROR_MS: u64 = 300_000;
+
+/// Refuses a date in the future, and one before the entry that it follows: the payment of a return
+/// or a refund, or the return or the refund of a reversal.
+pub(crate) fn check_typed_date(
+    cx: &Context,
+    invoice: &Invoice,
+    follows: Option<&Reference>,
+    date: EntryDate,
+) -> Result<(), Rejection> {
+    if !cx.has(Addition::OnePath) {
+        return Ok(());
+    }
+    if date.at > cx.wall_latest().plus(reach_ms(date)) {
+        return Err(invalid("at", "no date in the future"));
+    }
+    let account = invoice.account();
+    let earlier =
+        follows.and_then(|id| account.book.line(invoice.recorded_id_of(id).unwrap_or(id)));
+    match earlier {
+        Some(line) if Some(date.at.plus(reach_ms(date))) < earliest_date(invoice, line) => Err(
+            invalid("at", format!("no date before that of {}", line.id())),
+        ),
+        Some(_) | None => Ok(()),
+    }
+}
+
+fn reach_ms(date: EntryDate) -> u64 {
+    date.day.map_or(CLOCK_ERROR_MS, |_| DAY_REACH_MS)
+}
+
+/// Returns the time before which the money of this entry cannot have moved, if the ledger knows one.
+fn earliest_date(invoice: &Invoice, line: &Line) -> Option<WallTime> {
+    if !has_assumed_date(invoice, &invoice.account(), line) {
+        return line.at();
+    }
+    let made_by = line.posting.number.filter(|_| line.posting.own)?;
+    invoice.attempt(made_by)?.began_at()
+}
+
+/// Notes the date of a typed return, so that a late success of its payment is known to be earlier.
+pub(crate) fn note_typed_return(cx: &Context, invoice: &mut InvoiceHandle, id: &Reference) {
+    let account = invoice.account();
+    let returned = account
+        .book
+        .counted()
+        .find(|line| line.id() == id && line.is_dispute());
+    if let Some(line) = returned.filter(|_| cx.has(Addition::OnePath) && invoice.has_own_charges())
+        && let Some(payment) = line.kind().payment()
+        && !has_assumed_date(invoice, &account, line)
+    {
+        let payment = invoice.provider_id_of(payment).clone();
+        note_date(invoice.change(), &payment, line.at());
+    }
+}
+
+/// Asks again what has become of a payment, after a person has undone "charged". Its attempt is
+/// unknown again, and a debit that was running may still run.
+pub(crate) fn forget_charged(cx: &mut Context, invoice: &mut InvoiceHandle, undone: &Line) {
+    let id = invoice.provider_id_of(undone.id()).clone();
+    if let Some(number) = undone.posting.number.filter(|_| undone.posting.own) {
+        contradict_person(cx, invoice, number);
+    }
+    let attempt = attempt_of(invoice, &id);
+    if undone.is_debit
+        && let Ok(payment) = track_payment(invoice.change(), &id)
+    {
+        payment.attempt = attempt;
+        payment.assume_pending(cx.scalars.now, cx.wall_earliest());
+    }
+}
