@@ -151,7 +151,7 @@ pub(crate) fn unexplained(journal: &[Fact], book: &Book, stored: &Returned, refu
         .filter(|position| {
             *position < refund.position && is_later(journal, book, *position, refund)
         })
-        .map(|position| new_excess(book, stored, position))
+        .map(|position| new_excess(book, stored, position).max(fall_at(book, position)))
         .sum();
     let unseen = later_excess + missing_at(book, refund.position);
     let excess = excess_at(book, stored, refund.position - 1).saturating_sub(unseen);

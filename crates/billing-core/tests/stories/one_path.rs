@@ -75,7 +75,7 @@ fn an_excess_is_kept_only_by_its_own_answer_with_the_amount() {
     check_paid(
         "1d  ben asks inv of 40 version 2             => paid by P1; total 40
          1d  clerk resolves inv/1 charged P1 confirmed => REVIEW
-         1d  op accepts excess P1 of 10 on inv        => refused: amount_minor must be at most 9, which can be kept of P1
+         1d  op accepts excess P1 of 10 on inv        => refused: amount_minor must be 9, which can be kept of P1
          1d  op accepts excess P1 of 9 on inv         => PAID
          1d  op accepts excess P1 of 9 on inv         => PAID
          1d  sum of inv                               => finished, open 0, given up -9",
@@ -161,7 +161,7 @@ fn a_cancellation_after_its_undo_asks_at_each_entrance() {
          0s  op submits inv of 49 => submitted
          1d  op cancels inv       => CANCELLED
          1d  op undoes 1 on inv   => PENDING
-         2d  op cancels inv       => refused: confirmed must be true: a person has undone this invoice's cancellation, so this one may be a late repeat
+         2d  op cancels inv       => refused: confirmed must be true: a person has undone this invoice's cancellation, so this one may be a late repeat; confirm it with `billingctl invoice cancel` in a terminal
          2d  clerk revokes inv confirmed => CANCELLED",
     );
 }
@@ -273,6 +273,45 @@ fn a_higher_total_on_a_paid_invoice_asks_before_charges_are_allowed() {
              2d  op allows charges => done
              2d  ben asks inv of 54 charging 5 version 2 => paid by P1; total 54
              2d  case of inv       => {case}"
+        ));
+    }
+}
+
+#[test]
+fn later_news_is_compared_with_the_typed_date_of_a_reversal() {
+    check_paid(
+        "2d  web tells inv P1 returned R1 of 49 dated 2d => needs a person: FAILED; total 49
+         20d op judges R1 on inv is reversed dated 5d    => PAID
+         21d web tells inv P1 returned R1 of 49 dated 9d => needs a person: FAILED; total 49",
+    );
+}
+
+#[test]
+fn a_refused_refund_leaves_no_purpose() {
+    check_paid(
+        "10d web tells inv P1 refunded F1 of 9 dated 10d => paid by P1; total 49
+         11d clerk records refund F1 of 9 from P1 on inv as overpayment dated 20d => refused: at must be no date in the future
+         11d sum of inv => finished, open 0, goodwill 9
+         11d clerk records refund F1 of 9 from P1 on inv as goodwill => PAID
+         11d clerk records refund F1 of 9 from P1 on inv as overpayment => refused: purpose must be that which this refund has: `billingctl invoice answer` changes it",
+    );
+}
+
+#[test]
+fn the_question_about_an_early_return_ends_with_its_reversal_or_a_cancellation() {
+    for (end, case) in [
+        (
+            "web tells inv P1 reversed R1 dated 2d => not before 0 ms",
+            "application_silent",
+        ),
+        ("op cancels inv => CANCELLED", "finished"),
+    ] {
+        check(&format!(
+            "from release 9
+             1d  web tells inv P1 returned R1 of 49 dated 1d => not before 0 ms
+             1d  case of inv => question
+             2d  {end}
+             2d  case of inv => {case}"
         ));
     }
 }

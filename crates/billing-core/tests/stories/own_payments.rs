@@ -401,19 +401,17 @@ fn an_attempt_that_is_open_again_ends_with_its_payment_that_was_recorded_again()
 
 #[test]
 fn a_persons_charged_for_a_returned_payment_asks_from_release_9() {
-    for (releases, status, balance) in [
-        ("7 until 8", "PAID", "owed 80, paid 80, disputed 80"),
-        ("9", "REVIEW", "owed 80, paid 80, disputed 80"),
-    ] {
+    let alarm = "\nalarm: inv P1#2: charged under an attempt that was not open";
+    for (releases, status, alarm) in [("7 until 8", "PAID", ""), ("9", "REVIEW", alarm)] {
         check(&format!(
             "from release {releases}
              0s ana asks inv of 80 => L.1.inv of 80 within 60000 ms, token 1
              0s ana finishes inv/1 pending id P1 expected 5d ended token 1 => pending: P1 of L.1.inv
              1d web tells inv P1 succeeded dated 1d => paid by P1
              2d web tells inv P1 returned R1 of 80 dated 2d => needs a person: FAILED
-             5d clerk resolves inv/1 charged P1 => {status}
+             5d clerk resolves inv/1 charged P1 => {status}{alarm}
              6d clerk resolves inv/1 charged P1 => {status}
-             6d balance of inv => {status}, {balance}"
+             6d balance of inv => {status}, owed 80, paid 80, disputed 80"
         ));
     }
 }

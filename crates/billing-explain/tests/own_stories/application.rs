@@ -354,13 +354,21 @@ impl World {
                 self.books.late_cancellation = Some(LateCancellation::Meant);
             } else {
                 self.books.give_up_rest();
- // News counts only from the first call, so the shop has given up what the checkout has brought.
- if !self.application.has_called {
-   let payments = self.books.real(Kind::Payment).filter(|payment| payment.is_reported);
-   let early: i64 = payments.map(|payment| self.books.left(&payment.id)).sum();
-   self.books.given_up = (self.books.given_up + early).min(self.books.billed(View::Real));
- }
- } } }
+                // News counts only from the first call, so the shop has given up what the checkout has brought.
+                if !self.application.has_called {
+                    let payments = self
+                        .books
+                        .real(Kind::Payment)
+                        .filter(|payment| payment.is_reported);
+                    let early: i64 = payments
+                        .map(|payment| payment.amount - self.books.taken(&payment.id, Kind::Return))
+                        .sum();
+                    self.books.given_up =
+                        (self.books.given_up + early).min(self.books.billed(View::Real));
+                }
+            }
+        }
+    }
 
     /// The application waits for the webhooks of all earlier refunds first.
     pub fn refund_as_shown(&mut self, times: usize) {

@@ -241,7 +241,7 @@ impl World {
                 self.answer_entry(entry, EntryAnswer::SameAs(reference(&same)))
             }
             Action::CheckNews { id, .. } => self.answer_entry(id, EntryAnswer::NewsChecked),
- Action::LetStand { entry, .. } => self.answer_entry(entry, EntryAnswer::Stands),
+            Action::LetStand { entry, .. } => self.answer_entry(entry, EntryAnswer::Stands),
             Action::RecordRefunds { .. }
             | Action::RecordEntries { .. }
             | Action::RecordTransfers { .. }
@@ -430,6 +430,9 @@ impl World {
             PersonReason::RefundFailed => self
                 .node
                 .act(ledger::Action::CheckFailedRefunds { invoice }),
+            PersonReason::BeginRefused if facts.refuses_other_payer() => {
+                self.node.act(ledger::Action::AcceptRepeats { invoice })
+            }
             PersonReason::NoPaymentFound => self.node.act(ledger::Action::CheckLookUp { invoice }),
             PersonReason::LateReturn
                 if self.node.release < ONE_SUM

@@ -8,6 +8,7 @@ use billing_explain::collection::reason_key;
 use crate::application::{is_final, to_refund};
 use crate::books::{Kind, LateCancellation, View};
 use crate::node::{INVOICE, Node};
+use crate::story::Outcome;
 use crate::world::World;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -154,9 +155,13 @@ impl World {
             .is_some_and(|cause| !matches!(cause, Cause::ReportedTooMuch | Cause::OpenSum));
         // Reopen and Give up ask about a gift that the shop has told nobody of.
         let goodwill = facts.own_sum().map_or(0, |sum| sum.goodwill_minor);
-        let asks_about_gift =
-            facts.uncollected_minor() > 0 && goodwill < self.books.goodwill(View::Real);
-        self.is_listed() && (has_question || has_other_debt || asks_about_gift)
+        let has_untold_gift = goodwill < self.books.goodwill(View::Real);
+        let asks_about_gift = facts.uncollected_minor() > 0 && has_untold_gift;
+        // That question waits for the outcome of a running payment.
+        let runs = facts.open_attempt.is_some()
+            || self.provider.with_status(Outcome::Runs).next().is_some();
+        let will_ask = has_untold_gift && runs;
+        will_ask || (self.is_listed() && (has_question || has_other_debt || asks_about_gift))
     }
 
     fn judge_lines(&self) -> Verdict {

@@ -17,9 +17,9 @@ pub struct Payment {
     /// The id by which webhooks name it, if that is not `id`.
     pub second_id: Option<String>,
     pub amount: i64,
- pub status: Outcome,
- /// When it has got that status.
- pub at: WallTime,
+    pub status: Outcome,
+    /// When it has got that status.
+    pub at: WallTime,
 }
 
 #[derive(Clone)]
@@ -88,7 +88,10 @@ impl World {
             id,
             key: Some(permission.key.clone()),
             second_id: None,
-            amount, status: outcome, at: WallTime::default(), });
+            amount,
+            status: outcome,
+            at: WallTime::default(),
+        });
         Ok(self.set_status(self.provider.payments.len() - 1, outcome))
     }
 
@@ -104,7 +107,10 @@ impl World {
             id,
             key: None,
             second_id: None,
-            amount, status, at: WallTime::default(), });
+            amount,
+            status,
+            at: WallTime::default(),
+        });
         self.set_status(self.provider.payments.len() - 1, status);
     }
 
@@ -135,7 +141,11 @@ impl World {
         };
         payment.second_id = Some(format!("ch_{}", payment.id));
         let (id, at) = (payment.id.clone(), payment.at);
-let status = PaymentStatus::Succeeded { amount: Some(minor(payment.amount)), currency: Some(euro()), }; self.publish_dated(&id, status, at);
+        let status = PaymentStatus::Succeeded {
+            amount: Some(minor(payment.amount)),
+            currency: Some(euro()),
+        };
+        self.publish_dated(&id, status, at);
     }
 
     /// Ends the oldest running debit.
@@ -148,7 +158,7 @@ let status = PaymentStatus::Succeeded { amount: Some(minor(payment.amount)), cur
 
     fn set_status(&mut self, position: usize, outcome: Outcome) -> Payment {
         self.provider.payments[position].status = outcome;
-self.provider.payments[position].at = self.node.next_date();
+        self.provider.payments[position].at = self.node.next_date();
         let payment = self.provider.payments[position].clone();
         let status = match outcome {
             Outcome::Succeeds => {
@@ -164,7 +174,8 @@ self.provider.payments[position].at = self.node.next_date();
             },
             Outcome::Declined | Outcome::DeclinedForGood => PaymentStatus::Failed(failure(outcome)),
         };
-        self.publish_dated(&payment.id, status, payment.at); payment
+        self.publish_dated(&payment.id, status, payment.at);
+        payment
     }
 
     /// The bank takes money of the newest payment that it has not taken all of. It does so even if
@@ -205,10 +216,18 @@ self.provider.payments[position].at = self.node.next_date();
     pub fn refund(&mut self, source: &str, amount: i64, is_advised: bool) -> String {
         let id = self.new_id("re");
         // The shop knows that a running debit will bring its money too.
-let running: i64 = self.provider.with_status(Outcome::Runs).map(|debit| debit.amount).sum();
-let coming_excess = running - self.books.open(View::Real);
-let refund = self.books.add(&id, Kind::Refund, amount, Some(source));
-if is_advised { refund.overpayment = amount; } else if running > 0 { refund.overpayment = refund.overpayment.max(coming_excess); }
+        let running: i64 = self
+            .provider
+            .with_status(Outcome::Runs)
+            .map(|debit| debit.amount)
+            .sum();
+        let coming_excess = running - self.books.open(View::Real);
+        let refund = self.books.add(&id, Kind::Refund, amount, Some(source));
+        if is_advised {
+            refund.overpayment = amount;
+        } else if running > 0 {
+            refund.overpayment = refund.overpayment.max(coming_excess);
+        }
         if self.provider.payment(source).is_some() {
             self.publish(source, PaymentStatus::Refunded(money_back(&id, amount)));
         }
@@ -252,11 +271,11 @@ if is_advised { refund.overpayment = amount; } else if running > 0 { refund.over
     }
 
     fn publish(&mut self, payment: &str, status: PaymentStatus) {
- let at = self.node.next_date();
- self.publish_dated(payment, status, at);
-}
+        let at = self.node.next_date();
+        self.publish_dated(payment, status, at);
+    }
 
-fn publish_dated(&mut self, payment: &str, status: PaymentStatus, at: WallTime) {
+    fn publish_dated(&mut self, payment: &str, status: PaymentStatus, at: WallTime) {
         self.note(|| format!("the provider has {payment} {status:?}"));
         let known = self.provider.payment(payment);
         let second_id = known.and_then(|known| known.second_id.as_deref());
@@ -367,7 +386,14 @@ fn publish_dated(&mut self, payment: &str, status: PaymentStatus, at: WallTime) 
                 self.application.is_finished = false;
             }
             PaymentStatus::Reversed(id) => {
-                self.books.note_withdrawn(id.as_str());
+                let facts = self.node.facts();
+                let mut unrecorded = facts
+                    .own_charge()
+                    .into_iter()
+                    .flat_map(|own| &own.unrecorded);
+                if !unrecorded.any(|news| news.id == id.as_str()) {
+                    self.books.note_withdrawn(id.as_str());
+                }
                 self.books.awaits_retry = false;
             }
         }

@@ -2,6 +2,7 @@
 
 use billing_core::release::ONE_SUM;
 use billing_core::{Action, ActionKind, EntryKind};
+use billing_proto::v1;
 
 use crate::books::{Kind, View};
 use crate::judge::{Demand, Verdict};
@@ -70,7 +71,7 @@ impl World {
 
     /// Returns whether there is an action to undo now.
     fn give_up_by_mistake(&mut self) -> bool {
-        let undoable = self.node.facts().undoable().len();
+        let before = self.waivers_to_undo();
         let open = self.books.open(View::Reported);
         if open <= 0 {
             return false;
@@ -83,7 +84,15 @@ impl World {
             // Its undo will lift the cancellation.
             self.books.was_reopened |= self.node.cancel().is_ok();
         }
-        self.node.facts().undoable().len() > undoable
+        self.waivers_to_undo() > before
+    }
+
+    fn waivers_to_undo(&self) -> usize {
+        let facts = self.node.facts();
+        let actions = facts.undoable().iter();
+        actions
+            .filter(|action| action.kind != v1::ActionKind::Reopening)
+            .count()
     }
 
     /// Takes the standing slip back. Only an entry can be struck, and anything else is undone.

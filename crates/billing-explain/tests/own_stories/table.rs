@@ -74,7 +74,10 @@ fn stale_row(row: &v1::EventInvoice, ledger: &Ledger, id: &InvoiceId) -> Option<
 /// The entries must add up to the row's sums.
 fn wrong_entries(row: &v1::EventInvoice) -> Option<String> {
     let sum = |kind: &str| -> i64 {
-        let entries = row.entries.iter().filter(|entry| entry.kind == kind && entry.currency == row.currency);
+        let entries = row
+            .entries
+            .iter()
+            .filter(|entry| entry.kind == kind && entry.currency == row.currency);
         entries.map(|entry| entry.amount_minor).sum()
     };
     let adds_up = sum("payment") + sum("transfer") - sum("dispute") == row.paid_minor

@@ -97,7 +97,11 @@ impl World {
         if let Some(transcript) = &mut self.transcript {
             transcript.push(format!("{step:?}"));
         }
-        let late_report = self.application.late_report.take();
+        let mut late_report = self.application.late_report.take();
+        // The guide stops the applications before a restore.
+        if let Some(report) = late_report.take_if(|_| matches!(step, Step::Restore)) {
+            self.report(report)?;
+        }
         self.act(step)?;
         if let Some(report) = late_report {
             self.report(report)?;

@@ -17,8 +17,8 @@ use crate::ledger::operator::{
     accept_refused_calls, clear_failed_refunds, clear_late_return, resolve_charge, resolve_on,
 };
 use crate::ledger::own_charge::{
-    answer_entry, check_typed_date, clear_lost_attempts, forget_charged, give_up, keep_excess,
-    note_typed_return, reopen, state_purpose,
+    answer_entry, check_typed_date, clear_lost_attempts, explain_by_purpose, forget_charged,
+    give_up, keep_excess, note_purpose, reopen,
 };
 use crate::ledger::record::{ActContext, Context, Invoice, InvoiceHandle};
 use crate::ledger::worker::{accept_repeats, accept_rise, confirm_due, state_total};
@@ -189,14 +189,22 @@ impl Ledger {
             .extension
             .refund_purposes
             .clone();
-        self.decide(&record.invoice, |cx, invoice| {
-            state_purpose(cx, invoice, &record.id, purpose)?;
-            invoice.status_reply()
+        let mut stated = before.iter().flatten();
+        if stated.any(|(id, other)| *id == record.id && *other != purpose) {
+            let bound = "that which this refund has: `billingctl invoice answer` changes it";
+            return Err(invalid("purpose", bound));
+        }
+        let is_late = self.with_invoice_or_new(&record.invoice, |_, invoice| {
+            note_purpose(invoice, &record.id, purpose)
         })?;
-        self.record_typed(money).inspect_err(|_| {
-            self.with_existing_invoice(&record.invoice, |_, invoice| {
+        let recorded = self.record_typed(money);
+        self.decide(&record.invoice, |cx, invoice| {
+            if recorded.is_err() {
                 invoice.change().extension.refund_purposes = before;
-            });
+            } else if is_late {
+                explain_by_purpose(cx, invoice, &record.id, purpose);
+            }
+            recorded.and_then(|_| invoice.status_reply())
         })
     }
 
@@ -212,13 +220,7 @@ impl Ledger {
                 check_typed_date(cx, invoice, record.kind.payment(), date)
             })?;
         }
-        let reply = self.record_or_correct(money)?;
-        if self.invoice(&record.invoice).is_some() {
-            self.with_existing_invoice(&record.invoice, |cx, invoice| {
-                note_typed_return(cx, invoice, &record.id)
-            });
-        }
-        Ok(reply)
+        self.record_or_correct(money)
     }
 
     /// Records a typed entry. If an entry of the same kind with this id was struck or undone, the

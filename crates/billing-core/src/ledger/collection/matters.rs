@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use billing_account::{Account, keeps_nothing};
+use billing_account::{Account, early_returns, keeps_nothing};
 use billing_types::order::UncheckedRepeats;
 use billing_types::own_payment::EarlyNews;
 use billing_types::{PaymentStatus, PersonReason, ReportPayment, rule};
@@ -91,16 +91,22 @@ fn defers_version_question(invoice: &Invoice) -> bool {
     matches!(invoice.phase, Phase::Review(_)) && !invoice.has_one_sum()
 }
 
-/// Whether the kept news must not wait for a Begin. It has named an attempt that a restore
-/// has lost, or a return, or it shows a payment of a cancelled invoice, for which no Begin will come.
+/// Whether the kept news must not wait for a Begin. It has named an attempt that a restore has
+/// lost, a return of money that may be owed, or a payment of a cancelled invoice, for which no Begin
+/// will come.
 fn asks_about_early_news(invoice: &Invoice) -> bool {
     let Some(kept) = &invoice.extension.early_news else {
         return false;
     };
     let is_paid = || kept.iter().any(|early| has_money_left(&early.news, kept));
+    let heard_at = invoice.extension.early_return_at;
+    let is_returned = || heard_at.is_some_and(|at| !early_returns(kept, at).is_empty());
     invoice.slot.number_last() > 0
-        || invoice.extension.early_return_at.is_some()
-        || (invoice.phase == Phase::Cancelled && is_paid())
+        || if invoice.phase == Phase::Cancelled {
+            is_paid()
+        } else {
+            is_returned()
+        }
 }
 
 /// Whether this is a success, and the kept news does not show that all of its amount was refunded.

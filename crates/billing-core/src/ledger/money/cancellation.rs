@@ -156,7 +156,8 @@ fn check_repeat_after_undo(
     if invoice.has_own_charges() {
         cx.act.may_be_repeat = true;
     } else if !invoice.is_cancelled() {
-        let bound = "true: a person has undone this invoice's cancellation, so this one may be a late repeat";
+        let bound = "true: a person has undone this invoice's cancellation, so this one may be a \
+                     late repeat; confirm it with `billingctl invoice cancel` in a terminal";
         return Err(invalid("confirmed", bound));
     }
     Ok(())

@@ -4,8 +4,8 @@
 use billing_account::{Account, Line, Question};
 use billing_types::entry::Row;
 use billing_types::{
-    AmountMinor, AttemptNumber, AttemptState, AuditEvent, Charged, Doubt, EntryKind, FactKind,
-    FencingToken, MarkInvoicePaid, Money, Origin, Owner, Posting, RecordEntry, Reference,
+    Addition, AmountMinor, AttemptNumber, AttemptState, AuditEvent, Charged, Doubt, EntryKind,
+    FactKind, FencingToken, MarkInvoicePaid, Money, Origin, Owner, Posting, RecordEntry, Reference,
     Rejection, Reply, ReviewReason, Stated, VoidReason, invalid,
 };
 
@@ -192,7 +192,12 @@ pub(crate) fn record_doubted_money_in(
         // A cancellation that may be a late repeat has given nothing up, so a payment of the open
         // sum would end its question in silence.
         let amount = payment.amount.map_or(0, AmountMinor::get);
-        if payment.kind == EntryKind::Payment && amount >= account.sums.uncollected() {
+        let is_in_question =
+            cx.has(Addition::EqualPaymentsAsk) && matches!(cause, MoneyChangeCause::Contradiction);
+        if payment.kind == EntryKind::Payment
+            && amount >= account.sums.uncollected()
+            && !is_in_question
+        {
             give_up_with_cancellation(cx, invoice);
         }
         let reference = payment.id.clone();

@@ -37,10 +37,10 @@ pub(super) use payment::news::{
     question_shared_id, record_early_news, report_news, report_payment,
 };
 pub(super) use payment::questions::{is_own_excess_unsure, may_count_payment_twice};
-pub(super) use payment::refund_purposes::state_purpose;
+pub(super) use payment::refund_purposes::{explain_by_purpose, note_purpose};
 pub(super) use payment::reversals::is_only_implied;
 pub(super) use payment::tracked::{entry_of, holds_entry};
-pub(super) use payment::typed::{check_typed_date, forget_charged, note_typed_return};
+pub(super) use payment::typed::{check_typed_date, forget_charged};
 pub(super) use permission::begin::{answer_without_new_permission, lease_request, permit};
 pub(super) use permission::debt::take_debt;
 pub(super) use permission::finish::{

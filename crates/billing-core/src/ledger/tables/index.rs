@@ -267,7 +267,7 @@ fn fits_archive(invoice: &Invoice) -> bool {
         // A dispute of a shared payment changes all of its invoices.
         && invoice.extension.sharing.is_none()
         && open_matter(invoice).is_none()
-&& !refuses_other_payer(invoice)
+        && !refuses_other_payer(invoice)
 }
 
 /// Returns when a worker may claim this IN_DOUBT invoice, or None if only an operator, a

@@ -140,7 +140,8 @@ pub(crate) fn reopen(
     invoice.status_reply()
 }
 
-/// Keeps money of this payment that is too much. A repeat changes nothing.
+/// Keeps the money of this payment that is too much, and refuses another amount. A repeat changes
+/// nothing.
 pub(crate) fn keep_excess(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
@@ -169,10 +170,10 @@ pub(crate) fn keep_excess(
     if is_repeat && (excess == 0 || !cx.act.is_deliberate()) {
         return invoice.status_reply();
     }
-    if amount.get() > excess {
+    if amount.get() != excess {
         return Err(invalid(
             "amount_minor",
-            format!("at most {excess}, which can be kept of {id}"),
+            format!("{excess}, which can be kept of {id}"),
         ));
     }
     check_room(invoice)?;

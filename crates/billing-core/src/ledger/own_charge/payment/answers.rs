@@ -5,8 +5,8 @@ use billing_account::{Account, Line, Question};
 use billing_leases::Attempt;
 use billing_types::limits::UNRECORDED_NEWS_MAX;
 use billing_types::{
-    Addition, AttemptNumber, Charged, Doubt, EntryAnswer, FactKind, Origin, Reference, Rejection,
-    Reply, UnrecordedNews, invalid,
+    Addition, AttemptNumber, Charged, Doubt, EntryAnswer, EntryDate, FactKind, Origin, Reference,
+    Rejection, Reply, UnrecordedNews, invalid,
 };
 
 use super::crossed_news::check_crossed_news;
@@ -18,7 +18,7 @@ use super::tracked::{
     Report, Source, attempt_of, end_pending, entry_of, holds_entry, is_unresolved, loss_of,
     succeeded,
 };
-use super::typed::check_typed_date;
+use super::typed::{check_typed_date, range_of_typed};
 use crate::ledger::attempt::review_if_unanswered;
 use crate::ledger::collection::asks_about_version;
 use crate::ledger::money::{
@@ -45,12 +45,12 @@ pub(crate) fn answer_entry(
         EntryAnswer::Stands => confirm_entry(cx, invoice, entry)?,
         EntryAnswer::Reversed => {
             cx.act.at = cx.has(Addition::OnePath).then(|| cx.wall_earliest());
-            answer_direction(cx, invoice, entry, Direction::Reversed)?;
+            answer_direction(cx, invoice, entry, Direction::Reversed, None)?;
         }
         EntryAnswer::ReversedOn(date) => {
             check_typed_date(cx, invoice, Some(entry), *date)?;
             cx.act.at = Some(date.at);
-            answer_direction(cx, invoice, entry, Direction::Reversed)?;
+            answer_direction(cx, invoice, entry, Direction::Reversed, Some(*date))?;
         }
         EntryAnswer::NewsChecked if check_crossed_news(cx, invoice, entry) => {}
         EntryAnswer::NewsChecked => clear_unrecorded_news(cx, invoice, entry)?,
@@ -88,7 +88,9 @@ fn confirm_entry(
             });
             Ok(())
         }
-        _ if line.kind().payment().is_some() => answer_direction(cx, invoice, id, Direction::Taken),
+        _ if line.kind().payment().is_some() => {
+            answer_direction(cx, invoice, id, Direction::Taken, None)
+        }
         _ if line.counts && cx.has(Addition::OnePath) => confirm_money(cx, invoice, &account, line),
         None if line.counts => Ok(()),
         _ => Err(invalid(
@@ -120,7 +122,10 @@ fn confirm_money(
         }
         // These have other answers.
         Some(Question::PaidBeforeCancellation | Question::Short) => return Ok(()),
-        None if asks_about_version(invoice) && line.is_received() => accept_version(invoice),
+        None if asks_about_version(invoice) && line.is_received() => {
+            check_room(invoice)?;
+            accept_version(invoice);
+        }
         None if !is_awaited || invoice.unresolved_attempt().is_some() => return Ok(()),
         Some(_) | None => {}
     }
@@ -142,6 +147,7 @@ fn answer_direction(
     invoice: &mut InvoiceHandle,
     id: &Reference,
     direction: Direction,
+    date: Option<EntryDate>,
 ) -> Result<(), Rejection> {
     let account = invoice.account();
     let line = account.book.line(id);
@@ -152,7 +158,11 @@ fn answer_direction(
     if !is_asked && direction_of(invoice, id) == Some(direction) {
         return Ok(());
     }
-    let report = Report::new(payment, None, Source::Person);
+    let report = Report {
+        at: date.map(|date| date.at),
+        day: date.map(range_of_typed),
+        ..Report::new(payment, None, Source::Person)
+    };
     note_date_of_return(cx, invoice, id, direction, &report)?;
     let words = match direction {
         Direction::Taken => format!("a person has seen that {id} is not reversed"),

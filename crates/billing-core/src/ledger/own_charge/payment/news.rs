@@ -13,7 +13,7 @@ use super::dates::replace_assumed_date;
 use super::early_news::keep_early_news;
 use super::life_cycle::record_status;
 use super::questions::question_payment;
-use super::refund_purposes::state_purpose;
+use super::refund_purposes::{explain_by_purpose, note_purpose};
 use super::tracked::{
     Report, Source, attempt_of, entry_of, holds_entry, track_payment, unnamed_payment_of,
 };
@@ -60,12 +60,16 @@ pub(crate) fn report_news(
     invoice: &mut InvoiceHandle,
     report: &ReportNews,
 ) -> Result<Reply, Rejection> {
+    let (news, day) = (&report.news, report.extension.day);
     if let (PaymentStatus::Refunded(refund), Some(purpose)) =
-        (&report.news.status, report.extension.purpose)
+        (&news.status, report.extension.purpose)
+        && note_purpose(invoice, &refund.id, purpose)?
     {
-        state_purpose(cx, invoice, &refund.id, purpose)?;
+        report_payment(cx, invoice, news, day)?;
+        explain_by_purpose(cx, invoice, &refund.id, purpose);
+        return Ok(own_reply(cx, invoice));
     }
-    report_payment(cx, invoice, &report.news, report.extension.day)
+    report_payment(cx, invoice, news, day)
 }
 
 /// Records the news. If that is about money that has gone back, and the ledger cannot record it,

@@ -130,22 +130,24 @@ pub(super) fn settle_by_entry(
 /// Whether an excess of own payments may not exist, so an operator must not refund it yet.
 pub(crate) fn is_own_excess_unsure(invoice: &Invoice) -> bool {
     may_count_payment_twice(invoice)
-        || may_have_guessed_amount(invoice)
+        || doubts_payment_from_outside(invoice)
         || has_open_news(invoice)
         || (invoice.has_one_sum() && asks_about_version(invoice))
         || (invoice.may_be_charged() && awaits_payment_for_version(invoice))
 }
 
-/// Whether an operator must still confirm the amount of a payment that belongs to no attempt.
+/// Whether an operator must still confirm a payment that belongs to no attempt, or its amount.
 /// For example, attempts have asked for 49 and then for 54, and a return of 49 without a
 /// reference is the first news of its payment. The ledger guesses that the payment was 54.
-fn may_have_guessed_amount(invoice: &Invoice) -> bool {
+fn doubts_payment_from_outside(invoice: &Invoice) -> bool {
     let account = invoice.account();
-    invoice.has_own_charges()
-        && account
-            .asked(Question::OtherSum)
-            .filter_map(|entry| account.book.line(entry))
-            .any(|line| line.is_from_outside())
+    let is_doubted = |line: &Line| match account.question_about(line.id()) {
+        Some(Question::OtherSum) => true,
+        Some(Question::Contradicted) => account.book.is_plain(line.position),
+        Some(_) | None => false,
+    };
+    let mut lines = account.book.lines.iter();
+    invoice.has_own_charges() && lines.any(|line| line.is_from_outside() && is_doubted(line))
 }
 
 /// Whether two entries may be one own payment, and no operator has answered yet. For example, a

@@ -9,14 +9,13 @@ use crate::ledger::money::{
 use crate::ledger::own_charge::state::check_is_own;
 use crate::ledger::record::{Context, InvoiceHandle};
 
-/// Keeps the purpose of a refund, before that refund is recorded. A refund that is recorded already
-/// gets it too, unless a person has answered about it.
-pub(crate) fn state_purpose(
-    cx: &mut Context,
+/// Keeps the purpose of a refund, before that refund is recorded. Changes no sum, because the refund
+/// may still be refused. Returns whether it is recorded already, and lacks this purpose.
+pub(crate) fn note_purpose(
     invoice: &mut InvoiceHandle,
     refund: &Reference,
     purpose: RefundPurpose,
-) -> Result<(), Rejection> {
+) -> Result<bool, Rejection> {
     check_is_own(invoice)
         .map_err(|_| invalid("purpose", "unset: a worker charges this invoice"))?;
     check_room(invoice)?;
@@ -25,10 +24,17 @@ pub(crate) fn state_purpose(
         .book
         .refunds()
         .any(|line| line.id() == refund && !line.is_explained_by_person(&invoice.journal()));
-    if keep_purpose(invoice, refund, purpose)? && is_open_to_it {
-        change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
-            append_purpose(cx, invoice, refund, (purpose, Origin::Program));
-        });
-    }
-    Ok(())
+    Ok(keep_purpose(invoice, refund, purpose)? && is_open_to_it)
+}
+
+/// Gives a recorded refund the purpose that has come after it.
+pub(crate) fn explain_by_purpose(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    refund: &Reference,
+    purpose: RefundPurpose,
+) {
+    change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
+        append_purpose(cx, invoice, refund, (purpose, Origin::Program));
+    });
 }

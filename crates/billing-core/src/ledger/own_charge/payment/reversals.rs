@@ -7,8 +7,8 @@
 use billing_account::Line;
 use billing_types::limits::{ENTRIES_MAX, FACTS_MAX};
 use billing_types::{
-    AmountMinor, Bound, Doubt, EntryDate, EntryKind, FactKind, PaymentNews, Posting, Reference,
-    Rejection, ReportOnPayment, TimeRange, VoidReason, WallTime, invalid, rule,
+    Addition, AmountMinor, Bound, Doubt, EntryDate, EntryKind, FactKind, PaymentNews, Posting,
+    Reference, Rejection, ReportOnPayment, TimeRange, VoidReason, WallTime, invalid, rule,
 };
 
 use super::questions::question_payment;
@@ -80,7 +80,7 @@ pub(super) fn record_reversal(
 
 /// Notes when the money of a return or a refund has moved, and returns whether that tells
 /// something new. A person has just looked at the provider, so a person's report is newer than
-/// all dates.
+/// all known dates. Later news is compared with the date that the person has typed, if any.
 pub(super) fn note_date_of_return(
     cx: &Context,
     invoice: &mut InvoiceHandle,
@@ -103,7 +103,12 @@ pub(super) fn note_date_of_return(
             undated.last = undated.first.max(now);
         }
         let after = opposite.map_or(now, |range| range.last.plus(1));
-        *own = Some(TimeRange::at(after.max(now)));
+        let typed = report.day.filter(|_| cx.has(Addition::OnePath));
+        *own = Some(
+            typed
+                .unwrap_or(TimeRange::at(now))
+                .newer(Some(TimeRange::at(after))),
+        );
     } else {
         *own = Some(report.time_range().newer(*own));
     }

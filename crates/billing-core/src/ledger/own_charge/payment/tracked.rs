@@ -5,10 +5,11 @@ use billing_leases::{Attempt, Proof};
 use billing_types::limits::TRACKED_PAYMENTS_MAX;
 use billing_types::own_payment::TrackedPayment;
 use billing_types::{
-    AmountMinor, AttemptNumber, Bound, ClusterTime, Currency, EntryKind, IdempotencyKey,
+    AmountMinor, AttemptNumber, Bound, ClusterTime, Currency, EntryKind, IdempotencyKey, Origin,
     PaymentStatus, Reference, Rejection, TimeRange, VoidReason, WallTime,
 };
 
+use crate::ledger::money::has_assumed_date;
 use crate::ledger::record::{Invoice, repeated_id};
 
 /// A report about one payment, without its status.
@@ -186,6 +187,24 @@ pub(crate) fn attempt_of(invoice: &Invoice, id: &Reference) -> Option<AttemptNum
     tracked.or_else(|| Some(invoice.attempts().find(has_made_it)?.number))
 }
 
+/// Returns the date of the payment's present status. That of a typed return comes from the journal,
+/// because a person can correct it.
+fn date_of_status(invoice: &Invoice, id: &Reference) -> Option<WallTime> {
+    let reported = invoice.tracked(id).and_then(|payment| payment.dated);
+    if !invoice.has_journal() {
+        return reported;
+    }
+    let account = invoice.account();
+    let entry = entry_of(invoice, id);
+    let typed = account.book.returns_of(&entry).filter(|line| {
+        line.is_dispute()
+            && line.origin == Origin::Operator
+            && account.book.is_plain(line.position)
+            && !has_assumed_date(invoice, &account, line)
+    });
+    reported.max(typed.filter_map(|line| line.at()).max())
+}
+
 /// Returns whether the report is earlier or later than the payment's present status. A look-up
 /// is later only once the provider's search must show what the last news has said.
 pub(super) fn order_of(invoice: &Invoice, report: &Report<'_>) -> Order {
@@ -195,7 +214,7 @@ pub(super) fn order_of(invoice: &Invoice, report: &Report<'_>) -> Order {
     match report.source {
         Source::Person => Order::Later,
         Source::Holder => Order::Unclear,
-        Source::News => match report.at.zip(tracked.and_then(|payment| payment.dated)) {
+        Source::News => match report.at.zip(date_of_status(invoice, report.payment)) {
             Some((at, dated)) if at < dated => Order::Earlier,
             // The date of an unclear payment may be that of its first presentation.
             Some((at, dated)) if at > dated && !is_unclear => Order::Later,

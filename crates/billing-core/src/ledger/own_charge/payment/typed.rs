@@ -1,10 +1,10 @@
-//! Checks the dates that a person types, and follows a typed entry or its undo as news would be.
+//! Checks the dates that a person types, and follows the undo of "charged".
 
 use billing_account::Line;
 use billing_types::limits::DAY_MS;
-use billing_types::{Addition, EntryDate, Reference, Rejection, WallTime, invalid};
+use billing_types::{Addition, EntryDate, Reference, Rejection, TimeRange, WallTime, invalid};
 
-use super::tracked::{attempt_of, note_date, track_payment};
+use super::tracked::{attempt_of, track_payment};
 use crate::ledger::money::has_assumed_date;
 use crate::ledger::own_charge::no_charge::contradict_person;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
@@ -39,6 +39,14 @@ pub(crate) fn check_typed_date(
     }
 }
 
+/// Returns when money with this typed date can have moved.
+pub(super) fn range_of_typed(date: EntryDate) -> TimeRange {
+    TimeRange {
+        first: WallTime(date.at.0.saturating_sub(reach_ms(date))),
+        last: date.at.plus(reach_ms(date)),
+    }
+}
+
 fn reach_ms(date: EntryDate) -> u64 {
     date.day.map_or(CLOCK_ERROR_MS, |_| DAY_REACH_MS)
 }
@@ -50,22 +58,6 @@ fn earliest_date(invoice: &Invoice, line: &Line) -> Option<WallTime> {
     }
     let made_by = line.posting.number.filter(|_| line.posting.own)?;
     invoice.attempt(made_by)?.began_at()
-}
-
-/// Notes the date of a typed return, so that a late success of its payment is known to be earlier.
-pub(crate) fn note_typed_return(cx: &Context, invoice: &mut InvoiceHandle, id: &Reference) {
-    let account = invoice.account();
-    let returned = account
-        .book
-        .counted()
-        .find(|line| line.id() == id && line.is_dispute());
-    if let Some(line) = returned.filter(|_| cx.has(Addition::OnePath) && invoice.has_own_charges())
-        && let Some(payment) = line.kind().payment()
-        && !has_assumed_date(invoice, &account, line)
-    {
-        let payment = invoice.provider_id_of(payment).clone();
-        note_date(invoice.change(), &payment, line.at());
-    }
 }
 
 /// Asks again what has become of a payment, after a person has undone "charged". Its attempt is
