@@ -13,14 +13,14 @@ use billing_types::{
     DeclineCode, Detail, Evidence, FencingToken, FinishOwnCharge, HolderId, IdempotencyKey,
     InFlightMs, InvoiceId, OutOfBounds, OwnCaller, OwnChargeState, OwnChargeView, OwnLease,
     OwnOutcome, OwnPayment, OwnPending, OwnPermission, OwnRetry, OwnTimes, PaymentStatus,
-    ProviderId, RequestId, RetryInMs, TimeRange, TtlMs, UnrecordedNews, ValidForMs, fit_line,
+    ProviderId, Reference, RequestId, RetryInMs, TimeRange, TtlMs, UnrecordedNews, ValidForMs,
+    fit_line,
 };
 
 use crate::convert::{
     amount_from_wire, amount_to_wire, in_field, text_or_empty, timestamp, value_or_none,
 };
 use crate::note::entry_doubt;
-use crate::own_payment::id;
 use crate::v1::begin_response::Answer;
 use crate::v1::finish_request::{Charged, Declined, Outcome, Pending};
 use crate::v1::{self, ChargeReason};
@@ -161,6 +161,15 @@ impl TryFrom<&v1::FinishRequest> for FinishOwnCharge {
 
 pub(crate) fn key(text: &str) -> Result<IdempotencyKey, OutOfBounds> {
     IdempotencyKey::parse(text).map_err(|_| OutOfBounds::new("key", "one that Begin has returned"))
+}
+
+/// Reads an id of the provider. One that the ledger cannot store, such as a very long one, becomes
+/// its hash, so that each report of it names the same payment. Refuses an empty id.
+pub(crate) fn id(text: &str, field: &'static str) -> Result<Reference, OutOfBounds> {
+    match text.trim() {
+        "" => Reference::new("").map_err(in_field(field)),
+        text => Ok(Reference::or_hash(text)),
+    }
 }
 
 pub(crate) fn payment(charged: &Charged) -> Result<OwnPayment, OutOfBounds> {
@@ -477,12 +486,13 @@ mod tests {
     #[test]
     fn a_payment_with_an_unusable_id_is_not_refused() {
         for id in ["", " ", "a\nb", &"x".repeat(129)] {
+            let kept = (!id.trim().is_empty()).then(|| Reference::or_hash(id));
             let charged = Charged {
                 payment_id: id.into(),
                 ..Charged::default()
             };
             let outcome = outcome_of(Some(Outcome::Charged(charged)));
-            assert!(matches!(outcome, OwnOutcome::Charged(payment) if payment.id.is_none()));
+            assert!(matches!(outcome, OwnOutcome::Charged(payment) if payment.id == kept));
         }
     }
 

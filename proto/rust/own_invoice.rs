@@ -7,7 +7,8 @@ use billing_types::{
 };
 
 use crate::convert::{amount_from_wire, amount_to_wire, text_or_empty};
-use crate::own_payment::{id, wall_time};
+use crate::own_charge::id;
+use crate::own_payment::wall_time;
 use crate::v1;
 
 fn command(invoice_id: &str, change: OwnChange) -> Result<Command, OutOfBounds> {

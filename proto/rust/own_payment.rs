@@ -1,17 +1,18 @@
 //! Translates the messages of `OwnPaymentService` to and from the types of the ledger.
 
-use billing_types::extension::NewsExtension;
+use billing_types::RefundPurpose;
 use billing_types::limits::{DAY_MS, EVIDENCE_BYTES_MAX, OWN_FAILURE_WAIT_MS};
-use billing_types::own_payment::RefundPurpose;
 use billing_types::{
     AnswerLookUp, Command, Currency, Evidence, GiveBack, InvoiceId, LookUpAnswer, MoneyBack,
-    OutOfBounds, OwnChargeState, OwnRetry, PaymentFailure, PaymentStatus, Reference, ReportNews,
+    OutOfBounds, OwnChargeState, OwnRetry, PaymentFailure, PaymentStatus, ReportNews,
     ReportPayment, ReportPaymentOfDay, RequestId, ResolveByExport, RetryInMs, TimeRange, WallTime,
     fit_line,
 };
 
-use crate::convert::{amount_from_wire, in_field, value_or_none};
-use crate::own_charge::{decline_code, detail, expected_in_ms, key, or_default, payment, pending};
+use crate::convert::{amount_from_wire, value_or_none};
+use crate::own_charge::{
+    decline_code, detail, expected_in_ms, id, key, or_default, payment, pending,
+};
 use crate::v1;
 use crate::v1::answer_look_up_request::Answer;
 use crate::v1::report_payment_request::{Day, Status};
@@ -34,12 +35,7 @@ pub fn news_command(request: &v1::ReportPaymentRequest) -> Result<Command, OutOf
         (None, Some(day)) => {
             Command::ReportPaymentOfDay(Box::new(ReportPaymentOfDay { news, day }))
         }
-        (purpose, day) => {
-            let mut extension = NewsExtension::default();
-            extension.day = day;
-            extension.purpose = purpose;
-            Command::ReportNews(Box::new(ReportNews { news, extension }))
-        }
+        (Some(purpose), day) => Command::ReportNews(Box::new(ReportNews { news, day, purpose })),
     })
 }
 
@@ -137,15 +133,6 @@ impl TryFrom<&v1::ReportPaymentRequest> for ReportPayment {
             evidence: Evidence::new(&fit_line(&request.evidence, EVIDENCE_BYTES_MAX)).ok(),
             status,
         })
-    }
-}
-
-/// Reads an id of the provider. One that the ledger cannot store, such as a very long one, becomes
-/// its hash, so that each report of it names the same payment. Refuses an empty id.
-pub(crate) fn id(text: &str, field: &'static str) -> Result<Reference, OutOfBounds> {
-    match text.trim() {
-        "" => Reference::new("").map_err(in_field(field)),
-        text => Ok(Reference::or_hash(text)),
     }
 }
 

@@ -45,7 +45,8 @@ pub use own_charge::{
 pub use own_invoice::{ChangeOwnInvoice, OwnChange, OwnEntry};
 pub use own_payment::{
     AnswerLookUp, EntryAnswer, GiveBack, LookUpAnswer, MoneyBack, NoteCrossedNews, PaymentFailure,
-    PaymentStatus, QuestionPayment, ReportNews, ReportPayment, ReportPaymentOfDay, ResolveByExport,
+    PaymentStatus, QuestionPayment, RefundPurpose, ReportNews, ReportPayment, ReportPaymentOfDay,
+    ResolveByExport,
 };
 pub use replacement::RestoredCluster;
 pub use rows::{ReportReading, ReportReadingWithLines, ReportRise, ReportVoidRow};

@@ -18,8 +18,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::books::{Books, PaymentLine};
 use crate::collection::{Deferral, PersonReason, TriedMethods, Unpaid, UnpaidCause, WorkerGroup};
-use crate::command::RestoredCluster;
 use crate::command::finding::OpenFinding;
+use crate::command::{RefundPurpose, RestoredCluster};
 use crate::debt::{Awaited, FormerPayer, RegisteredSource, Sharing, Stated, StopReason};
 use crate::decode_error::DecodeError;
 use crate::entry::Row;
@@ -35,11 +35,9 @@ use crate::order::{
 use crate::own_charge::{OwnAttempt, RefusedBegins, RunningHolder};
 use crate::own_invoice::OwnVersion;
 use crate::own_payment::{
-    CrossedNews, EarlyNews, RefundPurpose, ReturnDates, TrackedPayment, UncheckedPayments,
-    UnrecordedNews,
+    CrossedNews, EarlyNews, ReturnDates, TrackedPayment, UncheckedPayments, UnrecordedNews,
 };
 use crate::row_question::{AwaitedVoidRow, Rise};
-use crate::time_range::TimeRange;
 
 type EncodeError = postcard::SerializerError<Infallible, Infallible>;
 
@@ -223,16 +221,6 @@ extension! {
         early_return_at: WallTime = 66, since 9;
         /// The invoice was paid when it refused another payer, and no person has checked that.
         other_payer_refused: () = 67, since 9;
-    }
-}
-
-extension! {
-    /// The newer fields of news about a payment.
-    NewsExtension {
-        /// Set if the provider shows only a day.
-        day: TimeRange = 1, since 9;
-        /// For a refund.
-        purpose: RefundPurpose = 2, since 9;
     }
 }
 

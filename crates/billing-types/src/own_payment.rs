@@ -127,15 +127,6 @@ pub struct UncheckedPayments {
     pub last: u64,
 }
 
-/// What a refund was for, as the merchant states it. The log stores a variant by its position.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RefundPurpose {
-    /// The merchant gives all of it up.
-    Goodwill,
-    /// All of it returns money that was too much, or will be once the invoice is lowered.
-    Overpayment,
-}
-
 /// News that has named this invoice and another one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CrossedNews {

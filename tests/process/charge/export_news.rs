@@ -322,7 +322,7 @@ async fn lines_of_an_unknown_invoice_wait_for_its_first_charge() -> Result<()> {
     assert_eq!(shop.audit().await?, audit);
     shop.load(&["p3,returned,TODAY,80.00,eur,,,dp_3"], 0, &["kept"])
         .await?;
-    assert_eq!(shop.listed().await?, [""; 0]);
+    assert_eq!(shop.listed().await?, ["back"]);
     for (id, expected) in [
         ("runs", ChargeReason::Pending),
         ("paid", ChargeReason::Paid),

@@ -404,7 +404,12 @@ async fn early_news_needs_a_person_only_with_our_reference() -> Result<()> {
 
     for id in ["lost", "void"] {
         let failure = PaymentFailure::new("R01");
-        tell(&cluster, id, PaymentNews::failed(id, "dd_2", failure)).await?;
+        tell(
+            &cluster,
+            id,
+            PaymentNews::failed(id, &format!("dd_{id}"), failure),
+        )
+        .await?;
         let cause = [id, "a restore may have lost"];
         billingctl(&cluster, "invoice list --needs-person -o json", 0, &cause).await?;
         ensure!(explain(&cluster, id)?.contains("let the application repeat its call"));

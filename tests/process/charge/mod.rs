@@ -9,6 +9,7 @@ mod export_news;
 mod export_shop;
 mod kills;
 mod later_news_advice;
+mod one_path;
 mod outage_run;
 mod outages;
 mod own_advice;

@@ -192,7 +192,7 @@ async fn a_clerk_loads_a_chargeback_and_an_old_export_does_not_override_its_win(
     shop.ctl("clerk", &load)?.expect(0, &[])?;
     assert_eq!(shop.reason("own").await?, ChargeReason::Paid);
 
-    // The node takes the same old line as ordinary news, even if a clerk's program checks it.
+    // The node takes the same old line as ordinary news, whoever checks it.
     let old_return = || {
         PaymentNews::returned("own", "pay_1", "dp_1", 4_900)
             .at(SystemTime::now() - DAY * 3)
@@ -206,7 +206,7 @@ async fn a_clerk_loads_a_chargeback_and_an_old_export_does_not_override_its_win(
     let refusal = charger.report_payment(old_return()).await.err();
     assert!(refusal.as_ref().is_some_and(is_denied), "{refusal:?}");
     let reason = shop.report("operator", old_return()).await?;
-    assert_eq!(reason, ChargeReason::NeedsPerson);
+    assert_eq!(reason, ChargeReason::Paid);
     Ok(())
 }
 
@@ -273,11 +273,11 @@ async fn a_clerk_cannot_charge_and_causes_no_charge_that_an_operator_would_not()
                 _ => PaymentNews::reversed(id, id, "dp_1"),
             };
             let news = news.at(SystemTime::now() - DAY * 3).checked();
-            let expected = match role {
-                "operator" => ChargeReason::Paid,
-                _ => ChargeReason::NeedsPerson,
-            };
-            assert_eq!(shop.report(role, news).await?, expected, "{id}");
+            assert_eq!(
+                shop.report(role, news).await?,
+                ChargeReason::NeedsPerson,
+                "{id}"
+            );
         }
     }
     Ok(())

@@ -38,7 +38,8 @@ fn the_first_begin_sees_all_news_that_has_left_the_memory_meanwhile() {
         let id = InvoiceId::new("inv").unwrap();
         // A return needs a person, so its invoice stays in memory.
         if news.iter().any(|status| status.starts_with("returned")) {
-            assert_eq!(play.case("inv"), "question");
+            let is_reversed = news.iter().any(|status| status.starts_with("reversed"));
+            assert_eq!(play.case("inv") == "question", !is_reversed, "{news:?}");
         } else {
             assert!(play.ledger.archived_number(&id).is_some(), "{news:?}");
             assert!(play.ledger.counts().iter().all(|(_, count)| *count == 0));

@@ -3,7 +3,6 @@
 use std::cell::OnceCell;
 use std::rc::Rc;
 
-use billing_core::own_payment::RefundPurpose;
 use billing_core::*;
 use billing_explain::facts::InvoiceFacts;
 
@@ -108,15 +107,14 @@ impl Node {
         news: ReportPayment,
         purpose: Option<RefundPurpose>,
     ) -> Result<Reply, Rejection> {
-        if purpose.is_none() {
-            return self.send(Command::ReportPayment(Box::new(news)));
-        }
-        let mut extension = extension::NewsExtension::default();
-        extension.purpose = purpose;
-        self.send(Command::ReportNews(Box::new(ReportNews {
-            news,
-            extension,
-        })))
+        self.send(match purpose {
+            None => Command::ReportPayment(Box::new(news)),
+            Some(purpose) => Command::ReportNews(Box::new(ReportNews {
+                news,
+                day: None,
+                purpose,
+            })),
+        })
     }
 
     /// Does what the leader does every few seconds, for the needs that time alone causes.

@@ -1,6 +1,5 @@
 //! The provider and the bank: the payments, and the news that is on its way to billingd.
 
-use billing_core::own_payment::RefundPurpose;
 use billing_core::*;
 
 use crate::books::{Kind, View};

@@ -19,7 +19,6 @@ use tonic::{Request, Response, Status};
 
 use super::abandoned::DrawnIds;
 use super::commands::LedgerRequest;
-use super::crossed_news::news_in;
 use super::failures::{call_failed, disk_failed, out_of_bounds, reply_to};
 use super::watchers::Watchers;
 use super::{caller::Caller, expired, time_left, tokens};
@@ -362,4 +361,14 @@ fn stopped_waiting() -> Failure {
     Failure::Unknown(status::outcome_unknown(
         "this node shuts down while the request waits for its lease",
     ))
+}
+
+/// Returns the news of a command, if it has any.
+fn news_in(command: &Command) -> Option<&billing_core::ReportPayment> {
+    match command {
+        Command::ReportPayment(news) => Some(news),
+        Command::ReportPaymentOfDay(report) => Some(&report.news),
+        Command::ReportNews(report) => Some(&report.news),
+        _ => None,
+    }
 }

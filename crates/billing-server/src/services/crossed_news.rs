@@ -14,16 +14,6 @@ use super::failures::disk_failed;
 /// One name seldom has more invoices, and one of them is enough to tell a person.
 const INVOICES_PER_NAME_MAX: usize = 4;
 
-/// Returns the news of a command, if it has any.
-pub(super) fn news_in(command: &Command) -> Option<&ReportPayment> {
-    match command {
-        Command::ReportPayment(news) => Some(news),
-        Command::ReportPaymentOfDay(report) => Some(&report.news),
-        Command::ReportNews(report) => Some(&report.news),
-        _ => None,
-    }
-}
-
 impl Backend {
     /// Lists the invoices of crossed news. Call it before the news is recorded: the named invoice
     /// then has the payment's id too, and a repeat would find nothing.

@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::own_payment::RefundPurpose;
 use super::{CancelDebt, EntryAnswer, RecordMoney, ResolveCharge, SplitPayment, StrikePayment};
 use crate::day::Day;
 use crate::deferral::Deferral;
@@ -10,7 +11,6 @@ use crate::entry::PayingCustomer;
 use crate::ids::*;
 use crate::journal::{DisputeStage, EntryDate};
 use crate::lost_change::LostChange;
-use crate::own_payment::RefundPurpose;
 use crate::release::{JOURNAL, LATER_NEWS, ONE_SUM, OWN_PAYMENTS, PLAIN_SUM, TOTALS};
 use crate::row_question::VoidRowAnswer;
 

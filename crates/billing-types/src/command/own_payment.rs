@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 
 use super::own_charge::{OwnPayment, OwnPending, OwnRetry};
 use crate::currency::Currency;
-use crate::extension::NewsExtension;
 use crate::ids::{
     AmountMinor, DeclineCode, Detail, Evidence, IdempotencyKey, InvoiceId, Reference, RequestId,
     WallTime,
@@ -76,11 +75,22 @@ pub struct ReportPaymentOfDay {
     pub day: TimeRange,
 }
 
-/// News with the fields that [`ReportPayment`] lacks.
+/// News of a refund, with its purpose.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReportNews {
     pub news: ReportPayment,
-    pub extension: NewsExtension,
+    /// Set if the provider shows only a day.
+    pub day: Option<TimeRange>,
+    pub purpose: RefundPurpose,
+}
+
+/// What a refund was for, as the merchant states it. The log stores a variant by its position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RefundPurpose {
+    /// The merchant gives all of it up.
+    Goodwill,
+    /// All of it returns money that was too much, or will be once the invoice is lowered.
+    Overpayment,
 }
 
 /// Tells an invoice that news has named it together with another one: one by its id, and the other

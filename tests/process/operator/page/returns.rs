@@ -109,7 +109,7 @@ pub(super) fn version(form: Response) -> Result<String> {
 async fn a_clerks_return_counts_once_and_can_be_reversed() -> Result<()> {
     let mut desk = Desk::start().await?;
     let client = desk.cluster.client.clone();
-    let fields = "payment=pay_0&amount=80.00&reference=dp_0&date=2026-01-15";
+    let fields = "payment=pay_0&amount=80.00&reference=dp_0";
     let form = desk.fill("return", "inv-0", fields).await?;
     let (first, second) = tokio::try_join!(desk.submit(&form), desk.submit(&form))?;
     assert_eq!((first.min(second), first.max(second)), (303, 409));
@@ -117,7 +117,7 @@ async fn a_clerks_return_counts_once_and_can_be_reversed() -> Result<()> {
     client.report_payment(webhook()).await?;
     assert_eq!(desk.open("inv-0").await?, (InvoiceStatus::Failed, TOTAL));
     let page = desk.page("inv-0").await?;
-    for words in ["A bank took back 80.00 EUR", "dee", "2026-01-15"] {
+    for words in ["A bank took back 80.00 EUR", "dee"] {
         ensure!(page.contains(words), "no {words}: {page}");
     }
     ensure!(!page.to_lowercase().contains("chargeback"), "{page}");
@@ -129,8 +129,7 @@ async fn a_clerks_return_counts_once_and_can_be_reversed() -> Result<()> {
     for (nth, reported_minor) in [(1, 3_000), (2, 3_500)] {
         let id = format!("inv-{nth}");
         let payment = format!("pay_{nth}");
-        let fields =
-            format!("payment={payment}&amount=30.00&reference=typed-{nth}&date=2026-01-15");
+        let fields = format!("payment={payment}&amount=30.00&reference=typed-{nth}");
         let form = desk.fill("return", &id, &fields).await?;
         assert_eq!(desk.submit(&form).await?, 303);
         let webhook = PaymentNews::returned(&id, &payment, "dp_9", reported_minor);
@@ -181,6 +180,9 @@ async fn a_clerk_records_a_return_and_its_reversal_in_the_browser() -> Result<()
         return Ok(());
     }
     let mut desk = Desk::start().await?;
+    Application::default()
+        .charge(&desk.cluster, "lost", Fate::ReplyLost)
+        .await?;
     fs::write(desk.cluster.folder().join("dee.token"), &desk.clerk_token)?;
     browse(&desk.cluster, 1, "returns.js", &[])?;
     desk.cluster.stop().await

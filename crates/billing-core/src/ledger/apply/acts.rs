@@ -2,7 +2,7 @@
 //! has seen it.
 
 use billing_account::Account;
-use billing_types::own_payment::RefundPurpose;
+use billing_types::RefundPurpose;
 use billing_types::{
     Act, Action, ActionKind, CorrectEntry, EntryDate, IfUnchanged, InvoiceId, Origin, RecordMoney,
     Rejection, Reply, UndoAction, invalid,

@@ -159,3 +159,13 @@ pub(crate) fn await_retry(invoice: &mut InvoiceHandle) {
         invoice.change().extension.awaits_retry = Some(());
     }
 }
+
+/// Whether a person can undo "charged", and a cancellation after an undo asks.
+pub(super) fn undoes_all_entries(cx: &Context) -> bool {
+    cx.has(Addition::OnePath)
+}
+
+/// Whether a payment in question decides nothing else until a person has answered.
+pub(crate) fn holds_doubted_payments(cx: &Context) -> bool {
+    cx.has(Addition::EqualPaymentsAsk)
+}

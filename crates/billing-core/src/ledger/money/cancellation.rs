@@ -5,11 +5,11 @@ use std::sync::Arc;
 use billing_account::Account;
 use billing_types::entry::Closing;
 use billing_types::{
-    Addition, AttemptNumber, AttemptState, AuditEvent, Awaited, CancelDebt, Fact, FactKind,
-    FencingToken, Rejection, Reply, ReviewReason, StopReason, invalid,
+    AttemptNumber, AttemptState, AuditEvent, Awaited, CancelDebt, Fact, FactKind, FencingToken,
+    Rejection, Reply, ReviewReason, StopReason, invalid,
 };
 
-use super::additions::{cancels_credited, may_wait_for_days};
+use super::additions::{cancels_credited, may_wait_for_days, undoes_all_entries};
 use super::journal::{append_fact, follow_journal, open_journal};
 use super::one_sum::adopt_one_sum;
 use super::status::{MoneyChangeCause, decide_status, review_reason, suspend_schedule};
@@ -146,7 +146,7 @@ fn check_repeat_after_undo(
         }
         _ => false,
     };
-    if !cx.has(Addition::OnePath)
+    if !undoes_all_entries(cx)
         || cx.act.is_deliberate()
         || debt.stop_reason.is_some()
         || !journal.iter().any(undoes_cancellation)

@@ -4,12 +4,12 @@
 use billing_account::{Account, Line, Question};
 use billing_types::entry::Row;
 use billing_types::{
-    Addition, AmountMinor, AttemptNumber, AttemptState, AuditEvent, Charged, Doubt, EntryKind,
-    FactKind, FencingToken, MarkInvoicePaid, Money, Origin, Owner, Posting, RecordEntry, Reference,
+    AmountMinor, AttemptNumber, AttemptState, AuditEvent, Charged, Doubt, EntryKind, FactKind,
+    FencingToken, MarkInvoicePaid, Money, Origin, Owner, Posting, RecordEntry, Reference,
     Rejection, Reply, ReviewReason, Stated, VoidReason, invalid,
 };
 
-use super::additions::takes_totals;
+use super::additions::{holds_doubted_payments, takes_totals};
 use super::change::change_money;
 use super::early_entries::predates_open_amount;
 use super::journal::{
@@ -193,7 +193,7 @@ pub(crate) fn record_doubted_money_in(
         // sum would end its question in silence.
         let amount = payment.amount.map_or(0, AmountMinor::get);
         let is_in_question =
-            cx.has(Addition::EqualPaymentsAsk) && matches!(cause, MoneyChangeCause::Contradiction);
+            holds_doubted_payments(cx) && matches!(cause, MoneyChangeCause::Contradiction);
         if payment.kind == EntryKind::Payment
             && amount >= account.sums.uncollected()
             && !is_in_question

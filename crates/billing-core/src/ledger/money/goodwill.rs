@@ -1,7 +1,7 @@
 //! Stores what a refund of an own invoice was for. See docs/internals/own-sum.md#refunds.
 
+use billing_types::RefundPurpose;
 use billing_types::limits::ENTRIES_MAX;
-use billing_types::own_payment::RefundPurpose;
 use billing_types::{Bound, FactKind, Origin, Reference, Rejection};
 
 use super::journal::append_from;

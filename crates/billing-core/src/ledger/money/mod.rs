@@ -45,7 +45,9 @@ mod unchecked;
 mod undo;
 mod waivers;
 
-pub(super) use additions::{await_retry, takes_totals, waits_for_any_excess};
+pub(super) use additions::{
+    await_retry, holds_doubted_payments, takes_totals, waits_for_any_excess,
+};
 pub(super) use after_attempt::{
     after_attempt, forget_amount_refusals, needs_operator_to_restart, reopen_contradicted_attempt,
 };

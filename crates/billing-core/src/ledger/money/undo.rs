@@ -6,12 +6,14 @@
 
 use billing_account::{Account, Line};
 use billing_types::{
-    ActionKind, Addition, AmountMinor, AuditEvent, CorrectEntry, EntryDate, EntryKind, Evidence,
-    Fact, FactKind, Origin, Reference, Rejection, Reply, StrikePayment, UndoAction, UndoWarning,
+    ActionKind, AmountMinor, AuditEvent, CorrectEntry, EntryDate, EntryKind, Evidence, Fact,
+    FactKind, Origin, Reference, Rejection, Reply, StrikePayment, UndoAction, UndoWarning,
     UndoableAction, invalid,
 };
 
-use super::additions::{await_retry_after_typed, corrects_guessed_amounts, end_wait_after_undo};
+use super::additions::{
+    await_retry_after_typed, corrects_guessed_amounts, end_wait_after_undo, undoes_all_entries,
+};
 use super::change::{append_facts, change_money};
 use super::doubts::doubt_money_back;
 use super::entries::check_credit;
@@ -35,7 +37,7 @@ pub(crate) fn undo_action(
     let undone = match &fact.kind {
         // An undone payment leaves no trace, so that news can bring it after all.
         FactKind::Entry(posting)
-            if posting.kind != EntryKind::Payment || !cx.has(Addition::OnePath) =>
+            if posting.kind != EntryKind::Payment || !undoes_all_entries(cx) =>
         {
             FactKind::Retracted {
                 entry: posting.id.clone(),

@@ -11,14 +11,14 @@
 use billing_types::debt::SharedPayment;
 use billing_types::limits::{ENTRIES_MAX, LISTED_ASKED_MAX, LISTED_INVOICES_MAX};
 use billing_types::{
-    Addition, AmountMinor, EntryKind, FactKind, InvoiceId, RecordCustomerPayment, RecordMoney,
-    Reference, Rejection, Reply, invalid, rule,
+    AmountMinor, EntryKind, FactKind, InvoiceId, RecordCustomerPayment, RecordMoney, Reference,
+    Rejection, Reply, invalid, rule,
 };
 
 use crate::ledger::Ledger;
 use crate::ledger::money::{
-    MoneyChangeCause, change_money, check_entry, is_new_of_other_customer, record_early,
-    record_entry, waits_for_any_excess,
+    MoneyChangeCause, change_money, check_entry, holds_doubted_payments, is_new_of_other_customer,
+    record_early, record_entry, waits_for_any_excess,
 };
 use crate::ledger::own_charge::may_count_payment_twice;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, RecordedPayment};
@@ -141,7 +141,7 @@ impl Ledger {
         let (Some(paid), Some(open)) = (self.invoice(holder), self.invoice(other)) else {
             return;
         };
-        if self.cx.has(Addition::EqualPaymentsAsk) && may_count_payment_twice(paid) {
+        if holds_doubted_payments(&self.cx) && may_count_payment_twice(paid) {
             return;
         }
         let account = paid.account();

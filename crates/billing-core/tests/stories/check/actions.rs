@@ -1,7 +1,7 @@
 //! Reads the commands of a story that need a journal: an operator's actions, and a gate's news.
 
+use billing_core::RefundPurpose;
 use billing_core::journal::FactKind;
-use billing_core::own_payment::RefundPurpose;
 use billing_core::{
     Day, Deferral, DisputeStage, IfUnchanged, LostChange, LostChangeKind, ReportDisputeStage,
     ReportLostChange, ReportReading, ReportRise, RowReading, RowSums, SeenInvoice, VoidRowAnswer,

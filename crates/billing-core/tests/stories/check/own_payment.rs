@@ -125,9 +125,11 @@ pub(super) fn news(words: &[&str]) -> Command {
         status,
     };
     if let Some(purpose) = actions::purpose(words) {
-        let mut extension = billing_core::extension::NewsExtension::default();
-        extension.purpose = Some(purpose);
-        return Command::ReportNews(Box::new(ReportNews { news, extension }));
+        return Command::ReportNews(Box::new(ReportNews {
+            news,
+            day: None,
+            purpose,
+        }));
     }
     match day {
         Some(day) => Command::ReportPaymentOfDay(Box::new(ReportPaymentOfDay { news, day })),

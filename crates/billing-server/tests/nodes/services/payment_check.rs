@@ -98,7 +98,8 @@ async fn an_id_that_news_names_later_counts_on_either_invoice() -> Result<()> {
     name("b-2", "pay_b", &second).await?;
     name("c-1", "pay_c", &third).await?;
     let listed = listed_after_a_second(&client).await?;
-    assert_eq!(listed, ["a-2", "b-2", "c-2"]);
+    // News with the payment of another invoice lists both.
+    assert_eq!(listed, ["a-2", "b-1", "b-2", "c-1", "c-2"]);
     cluster.stop_all().await
 }
 
@@ -110,13 +111,13 @@ async fn news_before_the_first_begin_is_checked_too() -> Result<()> {
     assert_eq!(listed_after_a_second(&client).await?, [""; 0]);
     let news = PaymentNews::succeeded("inv-6", "pay_1", Some(TOTAL_MINOR));
     client.report_payment(news).await?;
-    // The application may never ask for this invoice.
-    assert_eq!(listed_after_a_second(&client).await?, [""; 0]);
+    let both = ["inv-6", "inv-61"];
+    assert_eq!(needing_person(&client).await?, both);
 
     let charge = own_charge("inv-6");
     let send = |_| async { Err("no request may be sent".into()) };
     client.charge_once(&charge, "ana", send).await?;
-    assert_eq!(listed_after_a_second(&client).await?, ["inv-6"]);
+    assert_eq!(listed_after_a_second(&client).await?, both);
     let result = client.charge_once(&charge, "ana", send).await?;
     assert_eq!(result.state.reason(), v1::ChargeReason::NeedsPerson);
     cluster.stop_all().await
@@ -157,14 +158,13 @@ async fn a_confirmed_payment_is_not_asked_about_again_and_an_idle_cluster_writes
     let mut cluster = Cluster::start(1).await?;
     let client = cluster.client()?;
     pay(&client, "january", "pay_1").await?;
-    let key = pay(&client, "february", "pay_1").await?;
+    pay(&client, "february", "pay_1").await?;
     assert_eq!(listed_after_a_second(&client).await?, ["february"]);
-    let found = v1::resolve_charge_request::Charged {
-        reference: "pay_1".into(),
-        ..Default::default()
-    };
+    let stands = v1::AnswerEntryAction::new("february", "pay_1", v1::EntryAnswer::Stands);
     client
-        .resolve_charge("february", &key, Some(found), "one payment for both")
+        .act(v1::ActRequest::new(v1::act_request::Action::AnswerEntry(
+            stands,
+        )))
         .await?;
     assert_eq!(status_of(&client, "february").await?, Paid);
 

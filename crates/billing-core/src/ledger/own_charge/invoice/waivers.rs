@@ -170,6 +170,10 @@ pub(crate) fn keep_excess(
     if is_repeat && (excess == 0 || !cx.act.is_deliberate()) {
         return invoice.status_reply();
     }
+    if excess == 0 {
+        let bound = "that of a payment whose excess can be kept now: `billingctl invoice explain` shows the next step";
+        return Err(invalid("entry_id", bound));
+    }
     if amount.get() != excess {
         return Err(invalid(
             "amount_minor",

@@ -15,7 +15,7 @@ use super::life_cycle::record_status;
 use super::questions::question_payment;
 use super::refund_purposes::{explain_by_purpose, note_purpose};
 use super::tracked::{
-    Report, Source, attempt_of, entry_of, holds_entry, track_payment, unnamed_payment_of,
+    Report, Source, attempt_of, entry_of, holds_entry, loss_of, track_payment, unnamed_payment_of,
 };
 use crate::ledger::attempt::own_key;
 use crate::ledger::money::note_unchecked_from;
@@ -54,15 +54,14 @@ pub(crate) fn report_payment(
     Ok(own_reply(cx, invoice))
 }
 
-/// Like [`report_payment`], with the newer fields of news.
+/// Like [`report_payment`], with the purpose of a refund.
 pub(crate) fn report_news(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
     report: &ReportNews,
 ) -> Result<Reply, Rejection> {
-    let (news, day) = (&report.news, report.extension.day);
-    if let (PaymentStatus::Refunded(refund), Some(purpose)) =
-        (&news.status, report.extension.purpose)
+    let (news, day, purpose) = (&report.news, report.day, report.purpose);
+    if let PaymentStatus::Refunded(refund) = &news.status
         && note_purpose(invoice, &refund.id, purpose)?
     {
         report_payment(cx, invoice, news, day)?;
@@ -123,7 +122,9 @@ fn try_news(
             Source::News
         },
         // A date far ahead is a mistake, and would make all further news look late.
-        at: news.at.filter(|at| *at <= cx.wall_latest().plus(DAY_MS)),
+        at: news.at.filter(|at| {
+            *at <= cx.wall_latest().plus(DAY_MS) && !may_be_misdated(cx, invoice, news)
+        }),
         day,
         is_implied: false,
         is_foreign: news.reference.is_some() && named.is_none() && attempt.is_none(),
@@ -161,6 +162,20 @@ fn try_news(
         invoice.change().slot.use_up_number(number);
     }
     Ok(())
+}
+
+/// Whether a person says that returned money is back, while a retry may charge it again. The date
+/// may be that of the payment's creation. Without it, the ledger asks.
+fn may_be_misdated(cx: &Context, invoice: &Invoice, news: &ReportPayment) -> bool {
+    let is_back = matches!(
+        news.status,
+        PaymentStatus::Succeeded { .. } | PaymentStatus::Reversed(_)
+    );
+    cx.has(Addition::OnePath)
+        && news.is_checked
+        && is_back
+        && !invoice.awaits_retry()
+        && loss_of(invoice, &news.payment).is_some()
 }
 
 /// Audits where a person has seen the payment's status. Older workers cannot read a new kind of

@@ -1,6 +1,6 @@
 //! Takes a refund together with its purpose, from news or from a person.
 
-use billing_types::own_payment::RefundPurpose;
+use billing_types::RefundPurpose;
 use billing_types::{Origin, Reference, Rejection, invalid};
 
 use crate::ledger::money::{

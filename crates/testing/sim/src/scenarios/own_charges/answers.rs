@@ -306,9 +306,9 @@ impl Visit<'_> {
             // The request needs a key, so `billingctl` derives one too.
             (Some(paid), Some(entry)) if paid.request.key.is_empty() => {
                 let key = format!("{LEDGER}.{}.{id}", invoice.attempts.max(1));
-                self.resolve(&key, charged(entry)).await
+                self.confirm(&key, entry).await
             }
-            (Some(paid), Some(entry)) => self.resolve(&paid.request.key, charged(entry)).await,
+            (Some(paid), Some(entry)) => self.confirm(&paid.request.key, entry).await,
             (Some(paid), None) => self.check(books, &paid.id).await,
             (None, _) if self.company.is_cancelled(self.debt) => Ok(()),
             (None, _) if self.debt.is_payable() || invoice.status() != InvoiceStatus::Failed => {
@@ -318,6 +318,14 @@ impl Visit<'_> {
             }
             (None, _) => Ok(()),
         }
+    }
+
+    /// Says that this entry is the attempt's payment, and answers the question about it.
+    async fn confirm(&self, key: &str, entry: &str) -> Result<(), Failure> {
+        self.resolve(key, charged(entry)).await?;
+        let stands = v1::AnswerEntryAction::new(&self.debt.id, entry, v1::EntryAnswer::Stands);
+        let request = v1::ActRequest::new(Action::AnswerEntry(stands));
+        self.client.act(request).await.map(drop)
     }
 
     /// Credits a fee that has come after the payment began. A strike has reopened the invoice, so the
