@@ -119,7 +119,7 @@ async fn charged_keeps_no_excess_and_can_be_undone() -> Result<()> {
         &test,
         &format!("invoice undo b --action {} --yes", action.trim()),
         0,
-        &["IN_DOUBT"],
+        &["PAID -> REVIEW", "was permitted to charge"],
     )?;
     assert_eq!(client.get_own_invoice("b").await?.paid_minor, 0);
     ctl(

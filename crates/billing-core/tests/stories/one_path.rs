@@ -315,3 +315,16 @@ fn the_question_about_an_early_return_ends_with_its_reversal_or_a_cancellation()
         ));
     }
 }
+
+#[test]
+fn a_return_under_a_second_id_stays_in_question_when_the_first_is_reversed() {
+    check_paid(
+        "2d web tells inv P1 returned R1 of 49 dated 2d => needs a person: FAILED; total 49
+         3d web tells inv C1 succeeded of 49 dated 0s   => needs a person: REVIEW; total 49
+            alarm: inv C1: charged under an attempt that was not open
+         5d web tells inv C1 returned R2 of 49 dated 5d => needs a person: FAILED; total 49
+         6d op judges R1 on inv is reversed dated 4d    => REVIEW
+            alarm: inv P1: charged under an attempt that was not open
+         6d op judges C1 on inv is P1                   => FAILED",
+    );
+}

@@ -435,22 +435,22 @@ fn news_without_a_reference_questions_a_payment_without_an_id() {
 }
 
 #[test]
-fn a_return_or_a_failure_under_another_id_questions_the_attempts_payment() {
-    check(
-        "
-        from release 7
-         0s  ana asks inv of 80                         => L.1.inv of 80 within 60000 ms, token 1
-         0s  ana finishes inv/1 charged id pi_1 token 1 => paid by pi_1
-         1d  web tells inv ch_1 returned R1 of 80       => needs a person: REVIEW
-             alarm: inv ch_1: charged a second time
-             alarm: inv pi_1: charged under an attempt that was not open
-         1d  step of inv                                => ConfirmOrStrike 80, pi_1
-         1d  ana asks two of 80                         => L.1.two of 80 within 60000 ms, token 2
-         1d  ana finishes two/1 charged id pi_2 token 2 => paid by pi_2
-         2d  web tells two ch_2 failed ref 1            => needs a person: REVIEW
-             alarm: two pi_2: charged under an attempt that was not open
-    ",
-    );
+fn a_return_or_a_failure_under_another_id_is_a_question() {
+    let alarm = "\nalarm: inv pi_1: charged under an attempt that was not open";
+    for (releases, alarm, asked) in [("7 until 8", alarm, "pi_1"), ("9", "", "ch_1")] {
+        check(&format!(
+            "from release {releases}
+             0s  ana asks inv of 80                    => L.1.inv of 80 within 60000 ms, token 1
+             0s  ana finishes inv/1 charged id pi_1 token 1 => paid by pi_1
+             1d  web tells inv ch_1 returned R1 of 80  => needs a person: REVIEW
+                 alarm: inv ch_1: charged a second time{alarm}
+             1d  step of inv                           => ConfirmOrStrike 80, {asked}
+             1d  ana asks two of 80                    => L.1.two of 80 within 60000 ms, token 2
+             1d  ana finishes two/1 charged id pi_2 token 2 => paid by pi_2
+             2d  web tells two ch_2 failed ref 1       => needs a person: REVIEW
+                 alarm: two pi_2: charged under an attempt that was not open"
+        ));
+    }
 }
 
 #[test]

@@ -55,7 +55,7 @@ fn ids_without_a_reference_can_be_joined_in_either_direction() {
     for join in [JOIN, "clerk judges P1 on inv is C1"] {
         let mut play = paid();
         tell(&mut play, &["web tells inv C1 returned R1 of 80 dated 2d"]);
-        assert_eq!(play.questions("inv"), "P1 MayHaveOtherId");
+        assert_eq!(play.questions("inv"), "C1 MayHaveOtherId");
         tell(&mut play, &[join, join]);
         assert_eq!(end(&play), LOST);
         assert!(is_charged_again(&mut play));

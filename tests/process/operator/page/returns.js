@@ -93,11 +93,11 @@ test("a clerk undoes a mistyped payment, and resolves the charge again", async (
     assert.equal(get("lost").status, "PAID");
   };
   await resolve("typo");
-  await choose(page, 'Undo the resolution as charged by "typo" of 80.00 EUR');
+  await choose(page, 'Undo the resolution as charged by payment "typo" of 80.00 EUR');
   await fill(page, { reason: "slip" });
   await checkAccessible(page);
   await confirm(page);
-  assert.equal(get("lost").status, "IN_DOUBT");
+  assert.equal(get("lost").status, "REVIEW");
   await resolve("pay_3");
 });
 

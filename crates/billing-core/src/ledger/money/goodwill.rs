@@ -2,7 +2,7 @@
 
 use billing_types::RefundPurpose;
 use billing_types::limits::ENTRIES_MAX;
-use billing_types::{Bound, FactKind, Origin, Reference, Rejection};
+use billing_types::{AmountMinor, Bound, FactKind, Origin, Reference, Rejection};
 
 use super::journal::append_from;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
@@ -66,7 +66,8 @@ pub(crate) fn append_purpose(
     };
     let returned = match purpose {
         RefundPurpose::Goodwill => 0,
-        RefundPurpose::Overpayment => line.amount,
+        // The line has less while an earlier refund counts that may yet be reversed.
+        RefundPurpose::Overpayment => line.posting.amount.map_or(line.amount, AmountMinor::get),
     };
     let refund = id.clone();
     append_from(

@@ -116,6 +116,8 @@ impl Ledger {
             && takes_totals(&self.cx)
             && account.fits_cancelled_debt()
             && (!account.book.has_one_sum || account.is_cancelled_debt_paid())
+// To keep one payment would not settle the excess of several.
+&& (!invoice.has_plain_sum() || account.payments_after_cancellation().last().is_none_or(|line| line.left() >= refund.amount))
         {
             refund.kind = NextStepKind::KeepOrRefund;
             // The question is whether this payment was owed. One from before the cancellation was,

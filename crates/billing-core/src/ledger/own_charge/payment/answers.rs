@@ -11,7 +11,9 @@ use billing_types::{
 
 use super::crossed_news::check_crossed_news;
 use super::life_cycle::record_status;
-use super::questions::{claim_doubted_payment, claim_returned_payment, is_second_id_in_question};
+use super::questions::{
+    claim_doubted_payment, claim_returned_payment, is_second_id_in_question, may_have_other_id,
+};
 use super::reversals::{follow_return_dates, note_date_of_return};
 use super::second_ids::join_payments;
 use super::tracked::{
@@ -130,13 +132,14 @@ fn confirm_money(
         Some(_) | None => {}
     }
     check_room(invoice)?;
+    let was_unsure = may_have_other_id(invoice, id);
     cx.audit_decision(&invoice.id, &format!("a person has confirmed {id}"));
     change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
         append_fact(cx, invoice, FactKind::Confirmed { entry: id.clone() });
     });
     // An excess that was in question may be meant for another invoice.
-    for payment in account.received().filter(|line| line.is_from_outside()) {
-        note_money_in(cx, invoice, payment.id());
+    if was_unsure && line.is_from_outside() {
+        note_money_in(cx, invoice, id);
     }
     Ok(())
 }

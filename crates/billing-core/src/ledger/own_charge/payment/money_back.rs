@@ -1,6 +1,6 @@
 //! Records the returns and refunds of own payments. `reversals.rs` decides whether one counts.
 
-use billing_account::Account;
+use billing_account::{Account, Line};
 use billing_types::{
     Addition, AmountMinor, Doubt, EntryKind, MoneyBack, RecordEntry, Reference, Rejection,
     WallTime, invalid,
@@ -130,6 +130,11 @@ fn add_money_back(
         }
         Some(_) => None,
     };
+    // The other id may be that of a returned payment, whose return is reversed later.
+    let is_beside_returned = cx.has(Addition::EqualPaymentsAsk)
+        && line.is_none()
+        && account.book.payments().any(Line::is_all_lost);
+    let other = other.or_else(|| is_beside_returned.then(|| entry.clone()));
     let is_asked = is_second_id_in_question(invoice, id)
         || (cx.has(Addition::EqualPaymentsAsk) && may_have_other_id(invoice, &entry));
     if let Some(other) = other.filter(|_| !is_asked) {

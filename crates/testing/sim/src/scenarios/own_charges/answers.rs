@@ -320,12 +320,22 @@ impl Visit<'_> {
         }
     }
 
-    /// Says that this entry is the attempt's payment, and answers the question about it.
+    /// Says that this entry is the attempt's payment, and keeps its money even after a cancellation.
     async fn confirm(&self, key: &str, entry: &str) -> Result<(), Failure> {
         self.resolve(key, charged(entry)).await?;
         let stands = v1::AnswerEntryAction::new(&self.debt.id, entry, v1::EntryAnswer::Stands);
-        let request = v1::ActRequest::new(Action::AnswerEntry(stands));
-        self.client.act(request).await.map(drop)
+        self.client
+            .act(v1::ActRequest::new(Action::AnswerEntry(stands)))
+            .await?;
+        let known = self.client.get_balance(&self.debt.id, false).await?;
+        let excess = known.balance.map_or(0, |balance| balance.to_refund_minor);
+        if excess > 0 {
+            let keep = v1::KeepAction::new(&self.debt.id, entry, excess);
+            let mut request = v1::ActRequest::new(Action::Keep(keep));
+            request.confirmed = true;
+            self.client.act(request).await?;
+        }
+        Ok(())
     }
 
     /// Credits a fee that has come after the payment began. A strike has reopened the invoice, so the
