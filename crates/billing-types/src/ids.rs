@@ -742,6 +742,18 @@ impl Stamp {
     }
 }
 
+impl Reference {
+    /// Returns the text as an id, or its hash if it is too long or has a control character.
+    #[must_use]
+    #[allow(clippy::expect_used, reason = "64 hexadecimal digits are an id")]
+    pub fn or_hash(text: &str) -> Self {
+        Self::new(text).unwrap_or_else(|_| {
+            let hash = blake3::hash(text.as_bytes()).to_hex();
+            Self::new(&hash).expect("64 hexadecimal digits")
+        })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -804,17 +816,5 @@ mod tests {
         assert_eq!(stored(&-2_000_i64).map(Priority::get), Some(-2_000));
         // Another value would be read than was stored.
         assert_eq!(stored::<ClaimMax>(&65_537_u64), None);
-    }
-}
-
-impl Reference {
-    /// Returns the text as an id, or its hash if it is too long or has a control character.
-    #[must_use]
-    #[allow(clippy::expect_used, reason = "64 hexadecimal digits are an id")]
-    pub fn or_hash(text: &str) -> Self {
-        Self::new(text).unwrap_or_else(|_| {
-            let hash = blake3::hash(text.as_bytes()).to_hex();
-            Self::new(&hash).expect("64 hexadecimal digits")
-        })
     }
 }

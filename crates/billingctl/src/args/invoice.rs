@@ -300,7 +300,7 @@ pub enum Invoice {
         group = clap::ArgGroup::new("word").required(true),
         after_help = ANSWER_EXAMPLES
     )]
-    Answer(Answer),
+    Answer(Box<Answer>),
     /// Cancel an invoice. It is not charged unless it is requeued. A part payment is kept.
     ///
     /// If a charge attempt is open, a worker first cancels the payment at the provider. Until then

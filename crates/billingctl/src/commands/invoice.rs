@@ -51,7 +51,7 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
         Verb::Defer(args) => super::defer::run(context, args).await,
         Verb::Undo(args) => undo::undo(context, args).await,
         Verb::Correct(correct) => undo::correct(context, correct).await,
-        Verb::Answer(answer) => undo::answer(context, answer).await,
+        Verb::Answer(answer) => undo::answer(context, *answer).await,
         Verb::Cancel(cancel) => cancel::run(context, cancel).await,
         Verb::Requeue {
             selection,
