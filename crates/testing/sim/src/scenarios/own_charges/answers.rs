@@ -122,6 +122,9 @@ impl Visit<'_> {
                 Some(step) if step.kind() == NextStepKind::ExplainRefund => {
                     self.explain_refund(&step.entry_id).await
                 }
+                Some(step) if step.kind() == NextStepKind::SplitPayment => {
+                    self.share_nothing(step).await
+                }
                 _ if known.person_reason() == Some(PersonReason::NoPaymentFound)
                     && !is_payment_missed =>
                 {
@@ -225,6 +228,13 @@ impl Visit<'_> {
         let gift = v1::ExplainRefundAction::new(&self.debt.id, refund, true);
         let request = v1::ActRequest::new(Action::ExplainRefund(gift));
         self.client.act(request).await.map(drop)
+    }
+
+    /// No customer pays two invoices at once.
+    async fn share_nothing(&self, step: &v1::NextStep) -> Result<(), Failure> {
+        let none =
+            v1::SplitPaymentRequest::new(&self.debt.id, &step.entry_id, &step.other_invoice_id, 0);
+        self.client.split_payment(none).await.map(drop)
     }
 
     /// Tells the ledger that the company gives up the returned money of a cancelled invoice.
