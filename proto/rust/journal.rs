@@ -101,6 +101,7 @@ impl v1::ExplainRefundAction {
             invoice_id: invoice_id.to_owned(),
             entry_id: entry_id.to_owned(),
             was_gift,
+            gift_minor: 0,
         }
     }
 }
@@ -251,6 +252,13 @@ impl TryFrom<act_request::Action> for Action {
                 recorded_at: time_or_none(undo.recorded_at, "recorded_at")?,
                 reason: reason(&undo.reason)?,
             }),
+            Wire::ExplainRefund(answer) if answer.was_gift && answer.gift_minor != 0 => {
+                Action::StateGift {
+                    invoice: InvoiceId::new(&answer.invoice_id)?,
+                    refund: entry_id(&answer.entry_id)?,
+                    gift: amount_from_wire(answer.gift_minor)?,
+                }
+            }
             Wire::ExplainRefund(answer) => Action::ExplainRefund {
                 invoice: InvoiceId::new(&answer.invoice_id)?,
                 refund: entry_id(&answer.entry_id)?,

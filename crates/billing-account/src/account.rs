@@ -502,9 +502,14 @@ fn entry_questions(
     returned: &Returned,
 ) -> Vec<(Reference, Question)> {
     let book = &reading.book;
+    // A second id inflates the excess, so that question comes first.
+    let may_count_twice = book
+        .payments()
+        .any(|line| matches!(line.doubt, Some((Doubt::MayHaveOtherId, at)) if book.is_plain(at)));
     let question = |line: &Line| {
         let is_unclear = sums.row.iter().any(|row| row.unclear.contains(line.id()));
         let is_late_for_cancellation = sums.balance.to_refund > 0
+            && !may_count_twice
             && match sums.own {
                 Some(own) => {
                     line.kind().is_money_in()

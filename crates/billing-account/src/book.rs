@@ -271,7 +271,25 @@ impl Book {
         for (position, fact) in facts {
             book.read_decision(*position, fact);
         }
+        book.drop_waivers_of_void_payments(facts);
         book
+    }
+
+    /// The payment of an open sum confirms a cancellation that may be a late repeat, and the ledger then
+    /// writes its waiver just before that payment. The question returns if the payment is void.
+    fn drop_waivers_of_void_payments(&mut self, facts: &[Numbered<'_>]) {
+        for [(position, waived), (_, paid)] in facts.array_windows() {
+            if let (FactKind::Waived(_), FactKind::Entry(payment)) = (&waived.kind, &paid.kind)
+                && self.is_plain(*position)
+                && waived.recorded_at == paid.recorded_at
+                && self
+                    .cancellation
+                    .is_some_and(|first| first.at != waived.recorded_at)
+                && self.is_void(&payment.id)
+            {
+                self.waivers.retain(|line| line.position != *position);
+            }
+        }
     }
 
     /// Applies a fact about the debt or about one entry.

@@ -3,8 +3,6 @@
 //!
 //! A refund is money that the merchant no longer holds. Only a stored fact gives it up.
 
-use std::collections::BTreeSet;
-
 use billing_types::ids::WallTime;
 use billing_types::journal::{EntryDate, Fact, FactKind, Origin};
 use billing_types::limits::DAY_MS;
@@ -14,9 +12,6 @@ use crate::book::{Book, Line, Returned};
 use crate::older_goodwill;
 use crate::own_sum::{changes, excess_at, missing_at, sums, whole_at};
 use crate::purposes::Purposes;
-
-/// Each later fact can triple the amounts that a refund may have returned.
-const AMOUNTS_MAX: usize = 64;
 
 /// Returns what each refund has returned. Both bounds are equal unless a person must answer.
 pub(crate) fn purposes(journal: &[Fact], book: &Book) -> Purposes {
@@ -39,58 +34,17 @@ pub(crate) fn purposes(journal: &[Fact], book: &Book) -> Purposes {
         let doubt = doubt.min(refund.goodwill());
         questioned += doubt;
         let may_be_gift = if is_listed { 0 } else { unexplained(refund) };
-        let bounds = (returned - may_be_gift, returned + doubt);
-        let possible = amounts_between(journal, book, &stored, refund, bounds);
+
         let unanswered = Line {
             explained: None,
             ..refund.clone()
         };
-        purposes.add(&unanswered, possible);
+        purposes.add(&unanswered, vec![returned - may_be_gift, returned + doubt]);
     }
     purposes
 }
 
-/// Returns both bounds, and the amounts between them that some of the facts since the refund add up
-/// to. A person is asked about each in turn.
-fn amounts_between(
-    journal: &[Fact],
-    book: &Book,
-    stored: &Returned,
-    refund: &Line,
-    (least, most): (u64, u64),
-) -> Vec<u64> {
-    let mut if_gift = stored.clone();
-    if_gift.0.insert(0, (refund.id().clone(), least));
-    let excess = excess_at(book, stored, refund.position - 1);
-    let mut amounts = BTreeSet::from([least, most, excess.clamp(least, most)]);
-    // The refund may have returned any excess that the invoice has had, or all falls since.
-    for position in changes(book) {
-        let fall = whole_at(book, refund.position) - whole_at(book, position);
-        let parts = [
-            excess_at(book, stored, position),
-            least + fall.max(0).unsigned_abs(),
-        ];
-        amounts.extend(parts.map(|amount| amount.clamp(least, most)));
-    }
-    for position in changes(book) {
-        if least < most && amounts.len() < AMOUNTS_MAX && is_later(journal, book, position, refund)
-        {
-            let money = book.payments().filter(|line| line.position == position);
-            let money: u64 = money
-                .map(|line| line.amount.saturating_sub(line.moved))
-                .sum();
-            let parts = [
-                new_excess(book, &if_gift, position),
-                fall_at(book, position) + money,
-            ];
-            let sums = amounts.iter().flat_map(|sum| parts.map(|part| sum + part));
-            amounts.extend(sums.filter(|sum| *sum < most).collect::<Vec<_>>());
-        }
-    }
-    amounts.into_iter().collect()
-}
-
-/// Whether the fact at `position` was reported after the refund, or has surely happened after it.
+/// Whether the fact at `position` has surely happened after the refund.
 fn is_later(journal: &[Fact], book: &Book, position: usize, refund: &Line) -> bool {
     // A day stands for any time in it.
     let margin_ms = |date: EntryDate| date.day.map_or(0, |_| DAY_MS / 2);
@@ -104,10 +58,7 @@ fn is_later(journal: &[Fact], book: &Book, position: usize, refund: &Line) -> bo
         Some(date) => recorded_at.min(Some(WallTime(date.at.0.saturating_sub(margin_ms(date))))),
         None => recorded_at,
     };
-    position > refund.position
-        || (position > 0
-            && position < refund.position
-            && happened_at.map(WallTime::second) > made_by.map(WallTime::second))
+    happened_at.map(WallTime::second) > made_by.map(WallTime::second)
 }
 
 /// Returns by how much the fact at `position` has raised the excess.
@@ -145,23 +96,17 @@ pub(crate) fn unexplained(journal: &[Fact], book: &Book, stored: &Returned, refu
     if is_answered || is_owed {
         return 0;
     }
-    // The refund's news may be late, so it cannot have returned an excess from after its date.
-    let later_excess: u64 = changes(book)
+    let excess = excess_at(book, stored, refund.position - 1)
+        .saturating_sub(missing_at(book, refund.position));
+    // The refund's news may be late, so that excess may be newer than the refund.
+    let mut earlier = changes(book)
         .into_iter()
-        .filter(|position| {
-            *position < refund.position && is_later(journal, book, *position, refund)
-        })
-        .map(|position| new_excess(book, stored, position).max(fall_at(book, position)))
-        .sum();
-    let unseen = later_excess + missing_at(book, refund.position);
-    let excess = excess_at(book, stored, refund.position - 1).saturating_sub(unseen);
-    // News without a date may be older than the excess, unless it has just the advised amount.
+        .filter(|position| (1..refund.position).contains(position));
+    let is_overtaken = earlier.any(|position| is_later(journal, book, position, refund));
+    // So may news without a date, unless it has just the advised amount.
     let is_undated = refund.origin != Origin::Operator && book.has_assumed_date(journal, refund);
-    let excess = if is_undated && excess != refund.amount {
-        0
-    } else {
-        excess
-    };
+    let is_sure = !is_overtaken && (!is_undated || excess == refund.amount);
+    let excess = if is_sure { excess } else { 0 };
     refund.amount.saturating_sub(excess + refund.goodwill())
 }
 

@@ -597,7 +597,7 @@ fn forms_of(action: &choices::Action) -> &'static [Action] {
             }
         },
         Chosen::Split { .. } => &[Action::Split],
-        Chosen::ExplainRefund { .. } => &[Action::ExplainRefund],
+        Chosen::ExplainRefund { .. } | Chosen::StateGift { .. } => &[Action::ExplainRefund],
         Chosen::ConfirmDue { .. } => &[Action::ConfirmDue],
         Chosen::AcceptRise { .. } => &[Action::AcceptRise],
         Chosen::StateTotal { .. } | Chosen::RefundOtherMoney { .. } => &[Action::StateTotal],

@@ -478,7 +478,14 @@ impl Request<'_> {
         };
         let state = self.state;
         let step = state.step().unwrap_or_default();
-        let answer = v1::ExplainRefundAction::new(state.invoice_id(), step.entry_id(), was_gift);
+        let mut answer =
+            v1::ExplainRefundAction::new(state.invoice_id(), step.entry_id(), was_gift);
+        if !self.form.amount.is_empty() {
+            if !was_gift {
+                return Err(ActionError::invalid("Give an amount only for a gift"));
+            }
+            answer.gift_minor = minor_units(&self.form.amount, state.currency_code())?;
+        }
         Ok(on_money(state, Act::ExplainRefund(answer), false))
     }
 

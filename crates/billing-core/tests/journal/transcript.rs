@@ -122,6 +122,7 @@ fn action(action: &Action) -> String {
         Action::AnswerEntry { entry, .. } => format!("answer about {entry}"),
         Action::ResolveOn { .. } => "resolve with a date".to_owned(),
         Action::CheckLateReturn { .. } => "check late return".to_owned(),
+        Action::StateGift { refund, gift, .. } => format!("explain {refund}, gift: {gift}"),
         Action::Keep { amount, .. } => format!("keep {amount}"),
         Action::GiveUp { amount, .. } => format!("give up {amount}"),
         Action::Reopen { amount, .. } => format!("reopen for {amount}"),

@@ -70,7 +70,7 @@ fn required_commands() -> Vec<String> {
         };
         exempt {
             // It answers a question that only the upgrade from release 4 raises.
-            AcceptNewRules Keep RecordRefund });
+            AcceptNewRules Keep RecordRefund StateGift });
     let changes =
         required!(OwnChange, "own ChangeOwnInvoice" => { Cancel Retry Transfer CreditNote });
     let answers = required!(EntryAnswer, "own AnswerEntry" => { SameAs Stands Reversed NewsChecked }; exempt { ReversedOn });

@@ -88,6 +88,7 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
             find_part(*amount, &name(payment), to, currency),
             repeat_call(*then_call)
         ),
+        Action::StateGift { .. } => "explain the refund as a gift of that amount".to_owned(),
         Action::ExplainRefund { was_gift: true, .. } => "explain the refund as a gift".to_owned(),
         Action::ExplainRefund {
             was_gift: false, ..

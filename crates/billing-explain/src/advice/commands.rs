@@ -203,6 +203,9 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
             quoted(to),
             repeat_call(*then_call)
         ),
+        Action::StateGift { invoice, refund } => {
+            answer(invoice, &format!("--gift {} AMOUNT", quoted(refund)))
+        }
         Action::ExplainRefund {
             invoice,
             refund,

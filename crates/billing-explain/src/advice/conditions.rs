@@ -261,6 +261,7 @@ pub(super) fn clause(
             sum(amount),
             name(refund)
         ),
+        Condition::OtherPartWasGift { refund, .. } => format!("a smaller part of {} was a gift", name(refund)),
         Condition::SumsDiffer { change: None } => "the new sums differ from your books".to_owned(),
         Condition::SumsDiffer {
             change: Some(change),

@@ -214,8 +214,21 @@ pub(super) fn unexplained(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice>
         refund: step.entry_id().to_owned(),
         amount: step.amount,
     };
-    vec![
-        Choice::new(was_gift, answer(true)),
-        Choice::otherwise(answer(false)),
-    ]
+    let mut choices = vec![Choice::new(was_gift, answer(true))];
+    if state.has_own_charges() {
+        let refund = step.entry_id().to_owned();
+        let when = Condition::OtherPartWasGift {
+            refund: refund.clone(),
+            amount: step.amount,
+        };
+        choices.push(Choice::new(
+            when,
+            Action::StateGift {
+                invoice: id(state),
+                refund,
+            },
+        ));
+    }
+    choices.push(Choice::otherwise(answer(false)));
+    choices
 }

@@ -146,6 +146,8 @@ pub enum Condition {
     OwedAlthoughGivenUp { payment: String },
     /// At least this much of the refund was a gift, and has not returned an overpayment.
     WasGift { refund: String, amount: u64 },
+    /// A part of the refund was a gift, but less than this amount.
+    OtherPartWasGift { refund: String, amount: u64 },
     /// The books do not agree with the new sums. `None`: the node has not sent them.
     SumsDiffer { change: Option<RuleChangeFacts> },
     /// One of the calls that got this payment as its answer was for another debt, and that debt has
@@ -375,6 +377,11 @@ pub enum Action {
         invoice: String,
         refund: String,
         was_gift: bool,
+    },
+    /// Says how much of a refund was a gift.
+    StateGift {
+        invoice: String,
+        refund: String,
     },
     /// Says that exactly this amount is still owed.
     ConfirmDue {

@@ -45,6 +45,8 @@ pub struct Entry {
     later_fees: i64,
     /// For a refund: a clerk has told billingd that it was a gift, and the shop stands by that.
     is_declared_gift: bool,
+    /// It is from before release 9.
+    is_old: bool,
 }
 
 impl Entry {
@@ -114,6 +116,7 @@ impl Books {
             overpayment,
             later_fees: 0,
             is_declared_gift: false,
+            is_old: !self.lowers_due_first,
         });
         self.entries.last_mut().expect("the new entry")
     }
@@ -272,7 +275,11 @@ impl Books {
     /// that, or if both amounts are the same.
     pub fn note_fall(&mut self, amount: i64, purpose: Purpose) {
         let open = self.owed(View::WithoutSlips) + amount - self.held(View::WithoutSlips);
-        let due = if self.lowers_due_first {
+        // A stored refund keeps its meaning, so a fall can still be its reason.
+        let has_old_gift = self
+            .real(Kind::Refund)
+            .any(|refund| refund.is_old && refund.goodwill() > 0);
+        let due = if self.lowers_due_first && !has_old_gift {
             open.clamp(0, amount)
         } else {
             0

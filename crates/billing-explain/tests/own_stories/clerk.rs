@@ -130,6 +130,12 @@ impl World {
             Condition::WasGift { refund, amount } => books
                 .entry(refund)
                 .is_some_and(|refund| refund.goodwill() >= amount.cast_signed()),
+            Condition::OtherPartWasGift { refund, .. } => {
+                self.takes_rare_steps()
+                    && books
+                        .entry(refund)
+                        .is_some_and(|refund| refund.goodwill() > 0)
+            }
             Condition::SumsDiffer { .. } => !self.knows_the_truth(),
 
             // The merchant decides these.
@@ -261,6 +267,29 @@ impl World {
                     refund: reference(refund),
                     was_gift: *was_gift,
                 })
+            }
+            Action::StateGift { refund, .. } => {
+                self.books.note_declared_gift(refund);
+                let gift = self.books.entry(refund).expect("a refund").goodwill();
+                self.node.act(ledger::Action::StateGift {
+                    invoice,
+                    refund: reference(refund),
+                    gift: minor(gift),
+                })
+            }
+            Action::CorrectEntry { entry, .. } => {
+                let real = self
+                    .books
+                    .entry(self.id_in_books(entry))
+                    .expect("an entry")
+                    .amount;
+                self.node.act(ledger::Action::Correct(ledger::CorrectEntry {
+                    invoice,
+                    entry: reference(entry),
+                    amount: Some(minor(real)),
+                    date: None,
+                    reason: None,
+                }))
             }
             Action::AcceptNewSums { .. } => {
                 self.node.act(ledger::Action::AcceptNewRules { invoice })
@@ -522,7 +551,9 @@ impl World {
             .unwrap_or_else(first_key);
         let charged = Charged {
             reference: reference(id),
-            amount: None,
+            amount: payment
+                .map(|payment| minor(payment.amount))
+                .filter(|_| self.takes_rare_steps()),
             currency: None,
         };
         self.resolve(key, Resolution::Charged(charged))

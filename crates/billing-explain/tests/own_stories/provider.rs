@@ -390,7 +390,9 @@ impl World {
                     .own_charge()
                     .into_iter()
                     .flat_map(|own| &own.unrecorded);
-                if !unrecorded.any(|news| news.id == id.as_str()) {
+                // Otherwise a person must first say that it is reversed.
+                let still_counts = facts.entry(id.as_str()).is_some_and(|entry| !entry.struck);
+                if !still_counts && !unrecorded.any(|news| news.id == id.as_str()) {
                     self.books.note_withdrawn(id.as_str());
                 }
                 self.books.awaits_retry = false;

@@ -41,7 +41,10 @@ pub fn inputs(visit: &Visit<'_>, request: &Request<'_>) -> Html {
                 }
             }
         }
-        @if action == Action::ExplainRefund { (purpose_choice(form, true)) }
+        @if action == Action::ExplainRefund {
+            (purpose_choice(form, true))
+            @if state.has_own_charges() { (amount_input(action, state, form)) }
+        }
         @if action == Action::Refund && state.has_own_charges() { (purpose_choice(form, false)) }
         @if action == Action::StateDebt && !state.is_submitted() {
             label {
@@ -268,6 +271,7 @@ fn part_inputs(visit: &Visit<'_>, split: &Split, form: &Form) -> Html {
 fn amount_input(action: Action, state: &InvoiceFacts, form: &Form) -> Html {
     let (label, hint) = match action {
         Action::Charged => ("Amount", "Only if it is not that of the charge."),
+        Action::ExplainRefund => ("Amount of the gift", "Only if a smaller part was a gift."),
         Action::Reopen => (
             "Amount that becomes due",
             "At most what is open or given up, with its decimal places.",
@@ -296,7 +300,8 @@ fn amount_input(action: Action, state: &InvoiceFacts, form: &Form) -> Html {
                 " in " (currency)
             }
             small { (hint) }
-            input name="amount" value=(form.amount) required[action != Action::Charged]
+            input name="amount" value=(form.amount)
+                required[!matches!(action, Action::Charged | Action::ExplainRefund)]
                 inputmode=[(!currency.is_empty()).then_some("decimal")] autocomplete="off"
                 data-previewed;
         }

@@ -142,6 +142,12 @@ pub enum Action {
         day: Option<Day>,
         purpose: RefundPurpose,
     },
+    /// Says that exactly this much of a refund was a gift, and the rest has returned an overpayment.
+    StateGift {
+        invoice: InvoiceId,
+        refund: Reference,
+        gift: AmountMinor,
+    },
 }
 
 impl Action {
@@ -151,6 +157,7 @@ impl Action {
         match self {
             Self::Keep { .. }
             | Self::RecordRefund { .. }
+            | Self::StateGift { .. }
             | Self::AnswerEntry {
                 answer: EntryAnswer::ReversedOn(_),
                 ..
@@ -183,7 +190,7 @@ impl Action {
             Self::CheckFailedRefunds { invoice } | Self::AnswerEntry { invoice, .. } => invoice,
             Self::CheckLookUp { invoice } | Self::CheckLateReturn { invoice } => invoice,
             Self::GiveUp { invoice, .. } | Self::Reopen { invoice, .. } => invoice,
-            Self::Keep { invoice, .. } => invoice,
+            Self::Keep { invoice, .. } | Self::StateGift { invoice, .. } => invoice,
         }
     }
 }

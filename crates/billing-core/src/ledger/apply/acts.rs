@@ -11,14 +11,14 @@ use billing_types::{
 use crate::ledger::Ledger;
 use crate::ledger::collection::defer;
 use crate::ledger::money::{
-    accept_new_rules, cancel_debt, correct_entry, explain_refund, undo_action,
+    accept_new_rules, cancel_debt, correct_entry, explain_refund, state_gift, undo_action,
 };
 use crate::ledger::operator::{
     accept_refused_calls, clear_failed_refunds, clear_late_return, resolve_charge, resolve_on,
 };
 use crate::ledger::own_charge::{
-    answer_entry, check_typed_date, clear_lost_attempts, explain_by_purpose, forget_charged,
-    give_up, keep_excess, note_purpose, reopen,
+    answer_entry, check_typed_date, clear_lost_attempts, explain_by_purpose,
+    follow_earlier_reversal, forget_charged, give_up, keep_excess, note_purpose, reopen,
 };
 use crate::ledger::record::{ActContext, Context, Invoice, InvoiceHandle};
 use crate::ledger::worker::{accept_repeats, accept_rise, confirm_due, state_total};
@@ -136,6 +136,9 @@ impl Ledger {
             Action::GiveUp { amount, .. } => {
                 self.decide(id, |cx, invoice| give_up(cx, invoice, *amount))
             }
+            Action::StateGift { refund, gift, .. } => {
+                self.decide(id, |cx, invoice| state_gift(cx, invoice, refund, *gift))
+            }
             Action::Keep {
                 payment, amount, ..
             } => self.decide(id, |cx, invoice| keep_excess(cx, invoice, payment, *amount)),
@@ -211,16 +214,18 @@ impl Ledger {
     /// Records a typed entry, unless its date is impossible.
     fn record_typed(&mut self, money: &RecordMoney) -> Result<Reply, Rejection> {
         let record = &money.record;
-        if let Some(at) = record.at {
-            let date = EntryDate {
-                at,
-                day: self.cx.act.day,
-            };
-            self.with_invoice_or_new(&record.invoice, |cx, invoice| {
-                check_typed_date(cx, invoice, record.kind.payment(), date)
-            })?;
-        }
-        self.record_or_correct(money)
+        let day = self.cx.act.day;
+        let Some(date) = record.at.map(|at| EntryDate { at, day }) else {
+            return self.record_or_correct(money);
+        };
+        self.with_invoice_or_new(&record.invoice, |cx, invoice| {
+            check_typed_date(cx, invoice, record.kind.payment(), date)
+        })?;
+        let reply = self.record_or_correct(money)?;
+        self.with_invoice_or_new(&record.invoice, |cx, invoice| {
+            follow_earlier_reversal(cx, invoice, record, date)
+        })?;
+        Ok(reply)
     }
 
     /// Records a typed entry. If an entry of the same kind with this id was struck or undone, the

@@ -1,6 +1,7 @@
 //! An operator's answers to the account's questions. Each is a fact, and changes no other fact.
 
 use billing_account::{Account, Line, Question};
+use billing_types::AmountMinor;
 use billing_types::{
     AuditEvent, Charged, FactKind, FencingToken, Origin, Reference, Rejection, Reply,
     ResolveCharge, invalid,
@@ -187,6 +188,50 @@ pub(crate) fn explain_refund(
         FactKind::RefundExplained { refund, returned }
     };
     append_facts(cx, invoice, MoneyChangeCause::Correction, [answer])
+}
+
+/// Like [`explain_refund`], for a gift of another amount than the ledger has asked about.
+pub(crate) fn state_gift(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    refund: &Reference,
+    gift: AmountMinor,
+) -> Result<Reply, Rejection> {
+    let account = invoice.account();
+    let gift = gift.get();
+    let line = account.book.line(refund);
+    let is_asked = account.question_about(refund) == Some(Question::RefundPurpose);
+    let Some(line) = line.filter(|_| is_asked && invoice.has_journal()) else {
+        if line.is_some_and(|line| line.goodwill() == gift) {
+            return invoice.status_reply();
+        }
+        return Err(invalid(
+            "entry_id",
+            "that of a refund which the REVIEW asks about",
+        ));
+    };
+    let Some(returned) = line.amount.checked_sub(gift) else {
+        return Err(invalid(
+            "amount_minor",
+            format!("at most {}, which the refund has", line.amount),
+        ));
+    };
+    check_room(invoice)?;
+    let refund = refund.clone();
+    cx.audit_invoice(
+        &invoice.id,
+        AuditEvent::RefundExplained {
+            refund: refund.clone(),
+            gift,
+            returned,
+        },
+    );
+    append_facts(
+        cx,
+        invoice,
+        MoneyChangeCause::Correction,
+        [FactKind::RefundExplained { refund, returned }],
+    )
 }
 
 /// Lets the invoice go on with the sums of today's rules. If something is due, an operator then

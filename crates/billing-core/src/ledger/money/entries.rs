@@ -192,11 +192,11 @@ pub(crate) fn record_doubted_money_in(
         // A cancellation that may be a late repeat has given nothing up, so a payment of the open
         // sum would end its question in silence.
         let amount = payment.amount.map_or(0, AmountMinor::get);
-        let is_in_question =
-            holds_doubted_payments(cx) && matches!(cause, MoneyChangeCause::Contradiction);
-        if payment.kind == EntryKind::Payment
-            && amount >= account.sums.uncollected()
-            && !is_in_question
+        let is_foreign = holds_doubted_payments(cx)
+            && payment
+                .currency
+                .is_some_and(|paid| Some(paid) != invoice.currency());
+        if payment.kind == EntryKind::Payment && amount >= account.sums.uncollected() && !is_foreign
         {
             give_up_with_cancellation(cx, invoice);
         }

@@ -61,6 +61,7 @@ pub(super) use debts::{
 };
 pub(super) use decisions::{
     accept_new_rules, accept_other_customer, accept_payments, explain_refund, resolve_struck,
+    state_gift,
 };
 pub(super) use doubts::{
     BackKind, Direction, check_news_recorded, dates_of_return, direction_of, doubt_money_back,

@@ -66,6 +66,8 @@ pub(crate) fn record_return(
             let bound = format!("at most {left}, which is left of the payment");
             return Err(invalid("amount_minor", bound));
         }
+        // The payment may yet be joined with another entry.
+        Some(amount) if invoice.has_plain_sum() => amount.get(),
         Some(amount) => amount.get().min(payment.amount),
         None => left,
     };

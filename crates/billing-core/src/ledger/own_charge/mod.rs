@@ -40,7 +40,7 @@ pub(super) use payment::questions::{is_own_excess_unsure, may_count_payment_twic
 pub(super) use payment::refund_purposes::{explain_by_purpose, note_purpose};
 pub(super) use payment::reversals::is_only_implied;
 pub(super) use payment::tracked::{entry_of, holds_entry};
-pub(super) use payment::typed::{check_typed_date, forget_charged};
+pub(super) use payment::typed::{check_typed_date, follow_earlier_reversal, forget_charged};
 pub(super) use permission::begin::{answer_without_new_permission, lease_request, permit};
 pub(super) use permission::debt::take_debt;
 pub(super) use permission::finish::{

@@ -54,6 +54,11 @@ impl Play {
                     other => EntryAnswer::SameAs(Reference::new(other).unwrap()),
                 },
             },
+            "explains" if words.contains(&"of") => Action::StateGift {
+                invoice,
+                refund: Reference::new(words[1]).unwrap(),
+                gift: AmountMinor::new(after(words, "of").unwrap().parse().unwrap()).unwrap(),
+            },
             "explains" => Action::ExplainRefund {
                 invoice,
                 refund: Reference::new(words[1]).unwrap(),

@@ -1,5 +1,6 @@
 //! Lets a higher version of an invoice correct its debt. See docs/internals/own-invoices.md.
 
+use crate::ledger::money::decide_by_balance;
 use billing_types::own_invoice::OwnVersion;
 use billing_types::{Origin, OwnChargeState, OwnDebt, Owner, Priority, Reply, StateDebt};
 
@@ -56,6 +57,14 @@ fn count_total(cx: &mut Context, invoice: &mut InvoiceHandle) {
         invoice.change().extension.open_amount_at = None;
     }
     cx.origin = origin;
+    // Beside a waiver, a lower total can leave nothing due before any attempt.
+    if invoice.has_plain_sum()
+        && invoice.is_open()
+        && !invoice.may_be_charged()
+        && invoice.balance().due == 0
+    {
+        decide_by_balance(cx, invoice);
+    }
 }
 
 /// Replaces the whole debt of an open invoice, and returns whether its money has allowed that.

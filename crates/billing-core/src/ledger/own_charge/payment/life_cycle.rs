@@ -10,7 +10,7 @@ use super::pending::{
 };
 use super::questions::is_second_id_in_question;
 use super::reversals::record_reversal;
-use super::success::{record_success, record_success_after_loss, repeat_success};
+use super::success::{check_late_sum, record_success, record_success_after_loss, repeat_success};
 use super::tracked::{
     Order, Report, Source, attempt_of, entry_of, has_ended_before, has_failed_before, holds_entry,
     loss_of, order_of, unnamed_payment_of,
@@ -90,7 +90,14 @@ pub(crate) fn record_status(
         (Ended(Succeeded) | PresentedAgain(Succeeded), News::Succeeded { amount, currency }, _) => {
             repeat_success(cx, invoice, report, *amount, *currency)
         }
-        (Ended(Lost(_)) | PresentedAgain(Lost(_)), News::Succeeded { .. }, Earlier) => Ok(()),
+        (
+            Ended(Lost(_)) | PresentedAgain(Lost(_)),
+            News::Succeeded { amount, currency },
+            Earlier,
+        ) => {
+            check_late_sum(cx, invoice, id, *amount, *currency);
+            Ok(())
+        }
         (
             Ended(Lost(lost)) | PresentedAgain(Lost(lost)),
             News::Succeeded { amount, currency },

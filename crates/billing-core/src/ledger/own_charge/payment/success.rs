@@ -1,5 +1,6 @@
 //! Records that an own payment has succeeded, as news, a look-up or a person reports it.
 
+use billing_types::Reference;
 use billing_types::{
     Addition, AmountMinor, AttemptNumber, Charged, Currency, Doubt, EntryKind, FactKind,
     OwnPayment, RecordEntry, Rejection, rule,
@@ -158,6 +159,25 @@ pub(super) fn repeat_success(
         );
     }
     Ok(())
+}
+
+/// Asks if the late success of a returned payment has another sum than its return has implied.
+pub(super) fn check_late_sum(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    id: &Reference,
+    amount: Option<AmountMinor>,
+    currency: Option<Currency>,
+) {
+    let reference = id.clone();
+    let report = Charged {
+        reference,
+        amount,
+        currency,
+    };
+    if cx.has(Addition::OnePath) && has_other_sum(invoice, id, &report) {
+        question_payment(cx, invoice, report.reference, Doubt::OtherReportedSum);
+    }
 }
 
 /// Records a payment again that was returned or struck, by default for what it has lost. A late

@@ -2,10 +2,13 @@
 
 use billing_account::Line;
 use billing_types::limits::DAY_MS;
-use billing_types::{Addition, EntryDate, Reference, Rejection, TimeRange, WallTime, invalid};
+use billing_types::{
+    Addition, EntryDate, RecordEntry, Reference, Rejection, TimeRange, WallTime, invalid,
+};
 
-use super::tracked::{attempt_of, track_payment};
-use crate::ledger::money::has_assumed_date;
+use super::reversals::{follow_return_dates, note_date_of_return};
+use super::tracked::{Report, Source, attempt_of, track_payment};
+use crate::ledger::money::{Direction, dates_of_return, has_assumed_date};
 use crate::ledger::own_charge::no_charge::contradict_person;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
@@ -58,6 +61,27 @@ fn earliest_date(invoice: &Invoice, line: &Line) -> Option<WallTime> {
     }
     let made_by = line.posting.number.filter(|_| line.posting.own)?;
     invoice.attempt(made_by)?.began_at()
+}
+
+/// Compares a typed return or refund with a reversal that the provider has reported before it.
+pub(crate) fn follow_earlier_reversal(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    record: &RecordEntry,
+    date: EntryDate,
+) -> Result<(), Rejection> {
+    let was_reversed =
+        cx.has(Addition::OnePath) && dates_of_return(invoice, &record.id).reversed.is_some();
+    let Some(payment) = record.kind.payment().filter(|_| was_reversed) else {
+        return Ok(());
+    };
+    let report = Report {
+        at: Some(date.at),
+        day: date.day.map(|_| range_of_typed(date)),
+        ..Report::new(payment, None, Source::News)
+    };
+    note_date_of_return(cx, invoice, &record.id, Direction::Taken, &report)?;
+    follow_return_dates(cx, invoice, &record.id, record.amount, record.at)
 }
 
 /// Asks again what has become of a payment, after a person has undone "charged". Its attempt is

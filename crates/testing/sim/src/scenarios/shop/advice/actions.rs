@@ -144,6 +144,7 @@ impl InvoiceReview<'_, '_> {
             | Action::BillRest { .. }
             | Action::Reopen { .. }
             | Action::ReopenPart { .. }
+            | Action::StateGift { .. }
             | Action::GiveUp { .. }
             | Action::RestateVersion { .. }
             | Action::RecordRefunds { .. }

@@ -107,6 +107,7 @@ impl InvoiceReview<'_, '_> {
             | Condition::RefundUnrecorded { .. }
             | Condition::OwedHere { .. }
             | Condition::PartOwedHere { .. }
+            | Condition::OtherPartWasGift { .. }
             | Condition::OwedAlthoughGivenUp { .. }
             | Condition::RecordedPayerIsRight { .. }
             | Condition::OtherCountsWrongly { .. }
