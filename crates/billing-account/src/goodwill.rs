@@ -8,7 +8,7 @@ use billing_types::journal::{EntryDate, Fact, FactKind, Origin};
 use billing_types::limits::DAY_MS;
 use billing_types::reply::InvoiceStatus;
 
-use crate::book::{Book, Line, Returned};
+use crate::book::{Book, Line, Returned, WaiverLine};
 use crate::older_goodwill;
 use crate::own_sum::{changes, excess_at, missing_at, sums, whole_at};
 use crate::purposes::Purposes;
@@ -107,7 +107,17 @@ pub(crate) fn unexplained(journal: &[Fact], book: &Book, stored: &Returned, refu
     let is_undated = refund.origin != Origin::Operator && book.has_assumed_date(journal, refund);
     let is_sure = !is_overtaken && (!is_undated || excess == refund.amount);
     let excess = if is_sure { excess } else { 0 };
-    refund.amount.saturating_sub(excess + refund.goodwill())
+    let rest = refund.amount.saturating_sub(excess + refund.goodwill());
+    let gives_it_up = |line: &WaiverLine| {
+        line.waiver.is_of_cancellation
+            && line.position > refund.sum_changed_at
+            && line.waiver.amount >= rest.cast_signed()
+    };
+    if book.standing_waivers().any(gives_it_up) {
+        0
+    } else {
+        rest
+    }
 }
 
 /// Returns how much of a refund's goodwill later facts put in question.

@@ -279,7 +279,7 @@ impl Books {
         let has_old_gift = self
             .real(Kind::Refund)
             .any(|refund| refund.is_old && refund.goodwill() > 0);
-        let due = if self.lowers_due_first && !has_old_gift {
+        let due = if self.lowers_due_first && (!has_old_gift || self.given_up > 0) {
             open.clamp(0, amount)
         } else {
             0

@@ -116,7 +116,14 @@ impl World {
                     .and_then(|share| share.source.as_deref());
                 node.undo(INVOICE, ActionKind::Split, transfer)
             }
-            Slip::GiveUp => node.undo(INVOICE, ActionKind::Cancellation, None),
+            // To give up a refund is an answer about it.
+            Slip::GiveUp => node
+                .undo(INVOICE, ActionKind::Cancellation, None)
+                .or_else(|| {
+                    let mut refunds = self.books.real(Kind::Refund).rev();
+                    refunds
+                        .find_map(|refund| node.undo(INVOICE, ActionKind::Answer, Some(&refund.id)))
+                }),
         };
         self.books.note_withdrawn(&id);
         // The clerk tells the application, which may have marked the invoice as finished.

@@ -18,8 +18,14 @@ pub(super) fn give_up_with_cancellation(cx: &mut Context, invoice: &mut InvoiceH
         // While a refund is in question, the merchant gives up only the least open sum.
         let unclear = account.purposes.most.total() - account.purposes.least.total();
         let unexplained = account.unexplained_refunds(&invoice.journal());
-        let unclear = unclear.max(unexplained.iter().map(|(_, part)| part).sum());
+        let unexplained: u64 = unexplained.iter().map(|(_, part)| part).sum();
         let open = account.sums.uncollected() + account.balance.gap;
+        // An open sum is given up whether or not its refund was a gift.
+        let unclear = if unexplained <= open {
+            unclear.saturating_sub(unexplained)
+        } else {
+            unclear.max(unexplained)
+        };
         let amount = open.saturating_sub(unclear).cast_signed();
         append_by_ledger(cx, invoice, waiver(&account, amount, None));
     }

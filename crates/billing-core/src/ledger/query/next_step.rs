@@ -116,9 +116,8 @@ impl Ledger {
             && takes_totals(&self.cx)
             && account.fits_cancelled_debt()
             && (!account.book.has_one_sum || account.is_cancelled_debt_paid())
-// To keep one payment would not settle the excess of several.
-&& (!invoice.has_plain_sum() || account.payments_after_cancellation().last().is_none_or(|line| line.left() >= refund.amount))
         {
+            let plain = refund.clone();
             refund.kind = NextStepKind::KeepOrRefund;
             // The question is whether this payment was owed. One from before the cancellation was,
             // so a true answer about it would keep the excess.
@@ -127,6 +126,11 @@ impl Ledger {
                 && let Some(newest) = account.payments_after_cancellation().last()
             {
                 refund.entry = Some(newest.id().clone());
+            }
+            // To keep one payment would not settle the excess of several.
+            let kept = refund.entry.as_ref().and_then(|id| account.book.line(id));
+            if invoice.has_plain_sum() && kept.is_some_and(|line| line.left() < refund.amount) {
+                *refund = plain;
             }
         }
         let needs_total = needs_total(&self.cx, invoice, account);
