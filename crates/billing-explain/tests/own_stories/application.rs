@@ -356,15 +356,10 @@ impl World {
                 self.books.give_up_rest();
                 // News counts only from the first call, so the shop has given up what the checkout has brought.
                 if !self.application.has_called {
-                    let payments = self
-                        .books
-                        .real(Kind::Payment)
-                        .filter(|payment| payment.is_reported);
-                    let early: i64 = payments
-                        .map(|payment| payment.amount - self.books.taken(&payment.id, Kind::Return))
-                        .sum();
-                    self.books.given_up =
-                        (self.books.given_up + early).min(self.books.billed(View::Real));
+                    let sum = |kind| self.books.sum(View::Reported, kind);
+                    let held =
+                        sum(Kind::Transfer) + sum(Kind::ShareReceived) - sum(Kind::ShareGiven);
+                    self.books.given_up = (self.books.billed(View::Reported) - held).max(0);
                 }
             }
         }

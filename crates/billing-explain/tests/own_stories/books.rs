@@ -36,7 +36,7 @@ pub struct Entry {
     pub source: Option<String>,
     /// False for a slip, and after a reversal.
     pub is_real: bool,
-    pub is_reported: bool,
+    is_reported: bool,
     /// billingd was told of its reversal, strike or undo.
     is_withdrawn: bool,
     /// For a refund: the overpayment that the shop has meant to return. Negative: money was missing.

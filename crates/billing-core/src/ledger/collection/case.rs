@@ -342,8 +342,13 @@ pub(crate) fn is_paid_by_other(invoice: &Invoice, debt: &OwnDebt) -> bool {
 pub(crate) fn refuses_other_payer(invoice: &Invoice) -> bool {
     let refused = invoice.extension.refused_begins.as_deref();
     // Earlier releases keep the refusals from before the payment.
-    invoice.extension.other_payer_refused.is_some()
-        && refused.is_some_and(|refused| matches!(&refused.cause, BeginRefusal::OtherDebt(debt) if is_paid_by_other(invoice, debt)))
+    match refused.filter(|_| invoice.extension.other_payer_refused.is_some()) {
+        Some(RefusedBegins {
+            cause: BeginRefusal::OtherDebt(debt),
+            ..
+        }) => is_paid_by_other(invoice, debt),
+        Some(_) | None => false,
+    }
 }
 
 /// Whether the application's calls have been refused for a day. After a single refusal that time is

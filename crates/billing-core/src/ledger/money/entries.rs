@@ -22,7 +22,7 @@ use super::second_ids::{
 };
 use super::status::MoneyChangeCause;
 use super::unchecked::note_unchecked_payment;
-use super::waivers::give_up_with_cancellation;
+use super::waivers::{give_up_with_cancellation, least_open};
 use crate::ledger::attempt::{
     ReportedAttempt, attempt_paid_by, check_key, check_not_charged, is_held_by, put_in_review,
 };
@@ -196,7 +196,9 @@ pub(crate) fn record_doubted_money_in(
             && payment
                 .currency
                 .is_some_and(|paid| Some(paid) != invoice.currency());
-        if payment.kind == EntryKind::Payment && amount >= account.sums.uncollected() && !is_foreign
+        if payment.kind == EntryKind::Payment
+            && amount >= least_open(invoice, &account)
+            && !is_foreign
         {
             give_up_with_cancellation(cx, invoice);
         }

@@ -31,6 +31,16 @@ pub(super) fn give_up_with_cancellation(cx: &mut Context, invoice: &mut InvoiceH
     }
 }
 
+/// Returns the open sum of a closed invoice if each unexplained refund was a gift.
+pub(super) fn least_open(invoice: &Invoice, account: &Account) -> u64 {
+    let open = account.sums.uncollected();
+    if open == 0 {
+        return 0;
+    }
+    let unexplained = account.unexplained_refunds(&invoice.journal());
+    open.saturating_sub(unexplained.iter().map(|(_, part)| part).sum())
+}
+
 pub(crate) fn waiver(account: &Account, amount: i64, kept: Option<&Reference>) -> FactKind {
     FactKind::Waived(Box::new(Waiver {
         amount,
