@@ -101,7 +101,6 @@ impl v1::ExplainRefundAction {
             invoice_id: invoice_id.to_owned(),
             entry_id: entry_id.to_owned(),
             was_gift,
-            gift_minor: 0,
         }
     }
 }
@@ -252,13 +251,11 @@ impl TryFrom<act_request::Action> for Action {
                 recorded_at: time_or_none(undo.recorded_at, "recorded_at")?,
                 reason: reason(&undo.reason)?,
             }),
-            Wire::ExplainRefund(answer) if answer.was_gift && answer.gift_minor != 0 => {
-                Action::StateGift {
-                    invoice: InvoiceId::new(&answer.invoice_id)?,
-                    refund: entry_id(&answer.entry_id)?,
-                    gift: amount_from_wire(answer.gift_minor)?,
-                }
-            }
+            Wire::StateGift(gift) => Action::StateGift {
+                invoice: InvoiceId::new(&gift.invoice_id)?,
+                refund: entry_id(&gift.entry_id)?,
+                gift: amount_from_wire(gift.amount_minor)?,
+            },
             Wire::ExplainRefund(answer) => Action::ExplainRefund {
                 invoice: InvoiceId::new(&answer.invoice_id)?,
                 refund: entry_id(&answer.entry_id)?,
@@ -358,6 +355,18 @@ impl v1::AnswerEntryAction {
 
 impl v1::KeepAction {
     /// Creates the action that keeps `amount_minor` of the payment `entry_id`.
+    #[must_use]
+    pub fn new(invoice_id: &str, entry_id: &str, amount_minor: i64) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
+            entry_id: entry_id.to_owned(),
+            amount_minor,
+        }
+    }
+}
+
+impl v1::StateGiftAction {
+    /// Creates the answer that `amount_minor` of the refund `entry_id` were a gift.
     #[must_use]
     pub fn new(invoice_id: &str, entry_id: &str, amount_minor: i64) -> Self {
         Self {

@@ -527,6 +527,8 @@ fn entry_questions(
     let any_question = |line: &Line| match line.doubt {
         Some((doubt, _)) if doubt.needs_own_answer() => own_question(book, line, doubt),
         _ if line.counts && !line.is_all_lost() => question(line),
+        // The return may have taken only a part of the true amount.
+        Some((Doubt::OtherReportedSum, at)) if line.counts && book.is_plain(at) => question(line),
         // The return may have taken the money of the other id.
         Some((Doubt::MayHaveOtherId, at))
             if line.counts

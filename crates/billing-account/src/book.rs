@@ -66,7 +66,7 @@ pub struct Line {
     /// The position of that word.
     pub(crate) explained_at: usize,
     /// For a refund: the least that was a gift, by an operator's word.
-    pub(crate) sure_gift: u64,
+    pub sure_gift: u64,
     /// For a refund: see [`FactKind::RefundAssumed`].
     pub(crate) assumed: Option<u64>,
     /// For a payment: what refunds, lost disputes and splits have taken from it.

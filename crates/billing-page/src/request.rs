@@ -478,14 +478,15 @@ impl Request<'_> {
         };
         let state = self.state;
         let step = state.step().unwrap_or_default();
-        let mut answer =
-            v1::ExplainRefundAction::new(state.invoice_id(), step.entry_id(), was_gift);
         if !self.form.amount.is_empty() {
             if !was_gift {
                 return Err(ActionError::invalid("Give an amount only for a gift"));
             }
-            answer.gift_minor = minor_units(&self.form.amount, state.currency_code())?;
+            let amount = minor_units(&self.form.amount, state.currency_code())?;
+            let gift = v1::StateGiftAction::new(state.invoice_id(), step.entry_id(), amount);
+            return Ok(on_money(state, Act::StateGift(gift), false));
         }
+        let answer = v1::ExplainRefundAction::new(state.invoice_id(), step.entry_id(), was_gift);
         Ok(on_money(state, Act::ExplainRefund(answer), false))
     }
 

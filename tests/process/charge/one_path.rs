@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use billing_client::v1::{ChargeReason, RefundPurpose};
-use billing_client::{ChargeOutcome, OwnCharge, PaymentNews};
+use billing_client::{ChargeOutcome, OwnCharge, OwnEntry, PaymentNews};
 use billing_testkit::harness::application::{Fate, TOTAL, bill};
 
 use crate::office::{Office, ctl};
@@ -128,5 +128,21 @@ async fn charged_keeps_no_excess_and_can_be_undone() -> Result<()> {
         0,
         &["PAID"],
     )?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_person_names_the_part_of_a_refund_that_was_a_gift() -> Result<()> {
+    let test = with_paid(&["a"]).await?;
+    let client = &test.cluster.client;
+    client
+        .report_payment(PaymentNews::refunded("a", "pay_0", "re_1", 2_900))
+        .await?;
+    client
+        .record_own_credit_note("a", OwnEntry::new("note", 2_000, "EUR"))
+        .await?;
+    ctl(&test, "invoice explain a", 0, &["--part-gift re_1 AMOUNT"])?;
+    ctl(&test, "invoice answer a --part-gift re_1 13.00", 0, &[])?;
+    assert_eq!(client.get_own_invoice("a").await?.to_refund_minor, 400);
     Ok(())
 }

@@ -333,8 +333,7 @@ fn a_return_under_a_second_id_stays_in_question_when_the_first_is_reversed() {
 fn a_person_names_the_part_of_a_refund_that_was_a_gift() {
     check_paid(
         "1d web tells inv P1 refunded F1 of 29 dated 1d => paid by P1; total 49
-         2d ben asks inv of 29 version 2                => needs a person: REVIEW; total 29
-            alarm: inv P1: charged with another sum than invoiced
+         2d ben asks inv of 29 version 2                => paid by P1; total 29
          2d op explains F1 on inv as gift of 30 => refused: amount_minor must be at most 29, which the refund has
          2d op explains F1 on inv as gift of 13 => REVIEW
          2d op explains F1 on inv as gift of 13 => REVIEW
@@ -346,7 +345,19 @@ fn a_person_names_the_part_of_a_refund_that_was_a_gift() {
 fn a_typed_return_obeys_a_reversal_that_has_come_before_it() {
     check_paid(
         "9d web tells inv P1 reversed R1 dated 8d                 => paid by P1; total 49
-         9d clerk records dispute R1 of 9 from P1 on inv dated 5d => FAILED
+         9d clerk records dispute R1 of 9 from P1 on inv dated 5d => PAID
          9d sum of inv => finished, open 0",
+    );
+}
+
+#[test]
+fn a_discount_that_leaves_nothing_due_ends_a_reopened_invoice() {
+    check(
+        "from release 9
+         0s ana changes inv cancel => cancelled; 0 due
+         1d ana asks inv of 49 version 1 => cancelled; total 49
+         2d ana asks inv of 54 version 2 => cancelled; total 54
+         3d op accepts claim of 5 on inv => PENDING
+         4d ana asks inv of 49 version 3 => cancelled; total 49",
     );
 }

@@ -204,7 +204,7 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
             repeat_call(*then_call)
         ),
         Action::StateGift { invoice, refund } => {
-            answer(invoice, &format!("--gift {} AMOUNT", quoted(refund)))
+            answer(invoice, &format!("--part-gift {} AMOUNT", quoted(refund)))
         }
         Action::ExplainRefund {
             invoice,

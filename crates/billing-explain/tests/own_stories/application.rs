@@ -341,7 +341,8 @@ impl World {
     /// The shop keeps the invoice if billingd refuses the cancellation. It does not cancel while both
     /// differ about a fee or about money that has gone back, because the amount would be unclear.
     pub fn cancel(&mut self) {
-        let is_unclear = self.books.has_money_back() && (self.is_asking() || self.slip.is_some());
+        let is_unclear = self.books.has_money_back()
+            && (self.is_asking() || self.will_ask_about_gift() || self.slip.is_some());
         // Release 7 does not store that a cancellation has given up more than the total.
         let is_overdrawn =
             self.node.release < release::ONE_SUM && self.books.held(View::Reported) < 0;

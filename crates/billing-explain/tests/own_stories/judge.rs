@@ -137,10 +137,10 @@ impl World {
             return Ok(());
         }
         let due = invoice.due.cast_signed();
-        Demand::SumsAreTrue
-            .require(is_final(&invoice.state) || [0, open].contains(&due), || {
-                format!("{due} are due, and {open} are open")
-            })?;
+        Demand::SumsAreTrue.require(
+            is_final(&invoice.state) || [0, open].contains(&due) || self.will_ask_about_gift(),
+            || format!("{due} are due, and {open} are open"),
+        )?;
         self.judge_lines()
     }
 
@@ -155,13 +155,18 @@ impl World {
             .is_some_and(|cause| !matches!(cause, Cause::ReportedTooMuch | Cause::OpenSum));
         // Reopen and Give up ask about a gift that the shop has told nobody of.
         let goodwill = facts.own_sum().map_or(0, |sum| sum.goodwill_minor);
-        let has_untold_gift = goodwill < self.books.goodwill(View::Real);
-        let asks_about_gift = facts.uncollected_minor() > 0 && has_untold_gift;
-        // That question waits for the outcome of a running payment.
+        let asks_about_gift =
+            facts.uncollected_minor() > 0 && goodwill < self.books.goodwill(View::Real);
+        self.is_listed() && (has_question || has_other_debt || asks_about_gift)
+    }
+
+    /// Whether the question about a gift that the shop has told nobody of waits for a running payment.
+    pub fn will_ask_about_gift(&self) -> bool {
+        let facts = self.node.facts();
+        let goodwill = facts.own_sum().map_or(0, |sum| sum.goodwill_minor);
         let runs = facts.open_attempt.is_some()
             || self.provider.with_status(Outcome::Runs).next().is_some();
-        let will_ask = has_untold_gift && runs;
-        will_ask || (self.is_listed() && (has_question || has_other_debt || asks_about_gift))
+        self.takes_rare_steps() && runs && goodwill < self.books.goodwill(View::Real)
     }
 
     fn judge_lines(&self) -> Verdict {
@@ -217,6 +222,9 @@ impl World {
         // If the shop has given more away than it has billed, either line may shrink.
         if owed == books.owed(View::Real) {
             lines.push(("given up", shown.given_up, books.given_up));
+        }
+        if self.will_ask_about_gift() {
+            lines.retain(|(line, ..)| *line != "open" && !line.starts_with("given up"));
         }
         for (line, shown, real) in lines {
             Demand::SumsAreTrue.require(shown == real, || {

@@ -589,10 +589,12 @@ pub struct Answer {
     /// You have dealt with the news under this id, which billingd could not record or assign.
     #[arg(long, value_name = "ID", group = "word")]
     pub news_checked: Option<String>,
-    /// This refund was a gift. The customer never owes that money again. Add the amount if it is less
-    /// than `invoice explain` names: re_1 5.00.
-    #[arg(long, value_names = ["REFUND", "AMOUNT"], num_args = 1..=2, action = clap::ArgAction::Set, group = "word")]
-    pub gift: Vec<String>,
+    /// This refund was a gift. The customer never owes that money again.
+    #[arg(long, value_name = "REFUND", group = "word")]
+    pub gift: Option<String>,
+    /// Only this much of a refund of an application's invoice was a gift: re_1 5.00.
+    #[arg(long, value_names = ["REFUND", "AMOUNT"], num_args = 2, action = clap::ArgAction::Set, group = "word")]
+    pub part_gift: Vec<String>,
     /// This refund has returned an overpayment. If that overpayment is gone, the money is due.
     #[arg(long, value_name = "REFUND", group = "word")]
     pub overpayment: Option<String>,
@@ -643,7 +645,7 @@ pub struct Answer {
         value_name = "AMOUNT",
         requires = "total",
         conflicts_with_all = [
-            "refund_checked", "look_up_checked", "return_checked", "give_up", "keep",
+            "refund_checked", "look_up_checked", "return_checked", "give_up", "keep", "part_gift",
             "gift", "overpayment", "new_sums", "repeats_checked", "amount", "still_owed", "move_to",
             "refund", "archived", "same_payment", "stands", "reversed", "news_checked",
         ]

@@ -14,7 +14,7 @@ use billing_proto::v1::{
     AcceptNewRulesAction, AcceptRepeatsAction, AcceptRiseAction, ActRequest, AnswerEntryAction,
     CheckFailedRefundsAction, CheckLateReturnAction, CheckLookUpAction, ConfirmDueAction,
     DecideVoidRowAction, EntryAnswer, ExplainRefundAction, GiveUpAction, KeepAction, ReopenAction,
-    StateTotalAction, VoidRowAnswer, act_request::Action,
+    StateGiftAction, StateTotalAction, VoidRowAnswer, act_request::Action,
 };
 
 use super::{
@@ -158,13 +158,12 @@ pub async fn answer(mut context: Context<'_, '_>, answer: Answer) -> Result<Exit
     if let Some((total, other)) = answer.total.as_ref().zip(answer.other_money.as_ref()) {
         return state_total(context, &state, total, other).await;
     }
-    let action = if let Some(refund) = answer.gift.first().or(answer.overpayment.as_ref()) {
-        let mut explained = ExplainRefundAction::new(id, refund, !answer.gift.is_empty());
-        if let Some(amount) = answer.gift.get(1) {
-            explained.gift_minor = minor_units(amount, state.currency_code())
-                .map_err(|mistake| refused(&mistake, &state))?;
-        }
-        Action::ExplainRefund(explained)
+    let action = if let Some(refund) = answer.gift.as_ref().or(answer.overpayment.as_ref()) {
+        Action::ExplainRefund(ExplainRefundAction::new(id, refund, answer.gift.is_some()))
+    } else if let [refund, amount] = answer.part_gift.as_slice() {
+        let minor = minor_units(amount, state.currency_code())
+            .map_err(|mistake| refused(&mistake, &state))?;
+        Action::StateGift(StateGiftAction::new(id, refund, minor))
     } else if let Some(amount) = &answer.still_owed {
         let minor = minor_units(amount, state.currency_code())
             .map_err(|mistake| refused(&mistake, &state))?;

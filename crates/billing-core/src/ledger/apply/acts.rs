@@ -222,10 +222,10 @@ impl Ledger {
             check_typed_date(cx, invoice, record.kind.payment(), date)
         })?;
         let reply = self.record_or_correct(money)?;
-        self.with_invoice_or_new(&record.invoice, |cx, invoice| {
+        let followed = self.with_invoice_or_new(&record.invoice, |cx, invoice| {
             follow_earlier_reversal(cx, invoice, record, date)
-        })?;
-        Ok(reply)
+        });
+        Ok(followed.unwrap_or(reply))
     }
 
     /// Records a typed entry. If an entry of the same kind with this id was struck or undone, the

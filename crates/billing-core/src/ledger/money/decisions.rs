@@ -201,7 +201,7 @@ pub(crate) fn state_gift(
     let gift = gift.get();
     let line = account.book.line(refund);
     let is_asked = account.question_about(refund) == Some(Question::RefundPurpose);
-    let Some(line) = line.filter(|_| is_asked && invoice.has_journal()) else {
+    let Some(line) = line.filter(|_| is_asked && invoice.has_own_charges()) else {
         if line.is_some_and(|line| line.goodwill() == gift) {
             return invoice.status_reply();
         }
@@ -216,6 +216,12 @@ pub(crate) fn state_gift(
             format!("at most {}, which the refund has", line.amount),
         ));
     };
+    if gift < line.sure_gift {
+        return Err(invalid(
+            "amount_minor",
+            format!("at least {}, as a person has answered", line.sure_gift),
+        ));
+    }
     check_room(invoice)?;
     let refund = refund.clone();
     cx.audit_invoice(

@@ -307,7 +307,8 @@ pub(crate) fn resolve_own_charged(
             return Ok(false);
         }
         report.source = Source::News;
-        report.at = cx.act.at;
+        // With the date of the payment's creation, it would be ignored, and a retry would charge.
+        report.at = cx.act.at.filter(|_| invoice.awaits_retry());
     }
     record_status(
         cx,

@@ -175,7 +175,7 @@ fn may_be_misdated(cx: &Context, invoice: &Invoice, news: &ReportPayment) -> boo
         && news.is_checked
         && is_back
         && !invoice.awaits_retry()
-        && loss_of(invoice, &news.payment).is_some()
+        && loss_of(invoice, invoice.first_id_of(&news.payment)).is_some()
 }
 
 /// Audits where a person has seen the payment's status. Older workers cannot read a new kind of

@@ -1,5 +1,6 @@
 //! Records that an own payment has succeeded, as news, a look-up or a person reports it.
 
+use billing_types::Fact;
 use billing_types::Reference;
 use billing_types::{
     Addition, AmountMinor, AttemptNumber, Charged, Currency, Doubt, EntryKind, FactKind,
@@ -175,7 +176,11 @@ pub(super) fn check_late_sum(
         amount,
         currency,
     };
-    if cx.has(Addition::OnePath) && has_other_sum(invoice, id, &report) {
+    let confirms = |fact: &Fact| matches!(&fact.kind, FactKind::Confirmed { entry } if entry == id);
+    if cx.has(Addition::OnePath)
+        && has_other_sum(invoice, id, &report)
+        && !invoice.journal().iter().any(confirms)
+    {
         question_payment(cx, invoice, report.reference, Doubt::OtherReportedSum);
     }
 }

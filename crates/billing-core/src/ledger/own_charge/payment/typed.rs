@@ -3,7 +3,7 @@
 use billing_account::Line;
 use billing_types::limits::DAY_MS;
 use billing_types::{
-    Addition, EntryDate, RecordEntry, Reference, Rejection, TimeRange, WallTime, invalid,
+    Addition, EntryDate, RecordEntry, Reference, Rejection, Reply, TimeRange, WallTime, invalid,
 };
 
 use super::reversals::{follow_return_dates, note_date_of_return};
@@ -64,24 +64,25 @@ fn earliest_date(invoice: &Invoice, line: &Line) -> Option<WallTime> {
 }
 
 /// Compares a typed return or refund with a reversal that the provider has reported before it.
+/// Returns the new status if there is such a reversal.
 pub(crate) fn follow_earlier_reversal(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
     record: &RecordEntry,
     date: EntryDate,
-) -> Result<(), Rejection> {
+) -> Option<Reply> {
     let was_reversed =
         cx.has(Addition::OnePath) && dates_of_return(invoice, &record.id).reversed.is_some();
-    let Some(payment) = record.kind.payment().filter(|_| was_reversed) else {
-        return Ok(());
-    };
+    let payment = record.kind.payment().filter(|_| was_reversed)?;
     let report = Report {
         at: Some(date.at),
         day: date.day.map(|_| range_of_typed(date)),
         ..Report::new(payment, None, Source::News)
     };
-    note_date_of_return(cx, invoice, &record.id, Direction::Taken, &report)?;
-    follow_return_dates(cx, invoice, &record.id, record.amount, record.at)
+    // In a full journal the entry stands, as the person has typed it.
+    note_date_of_return(cx, invoice, &record.id, Direction::Taken, &report).ok()?;
+    follow_return_dates(cx, invoice, &record.id, record.amount, record.at).ok()?;
+    invoice.status_reply().ok()
 }
 
 /// Asks again what has become of a payment, after a person has undone "charged". Its attempt is
