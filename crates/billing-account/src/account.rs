@@ -15,10 +15,11 @@ use billing_types::reply::ReviewReason;
 use billing_types::rule;
 
 use crate::balance::Reading;
-use crate::book::{Book, Line, Returned, standing_facts};
+use crate::book::{Book, Returned, standing_facts};
 use crate::debt_with_total::{Excess, has_money_changed_since};
 use crate::debt_without_total::RowHistory;
 use crate::gap::least_unpaid_since;
+use crate::line::Line;
 use crate::own_sum::was_given_up_in_vain;
 use crate::purposes::Purposes;
 use crate::sums::Sums;

@@ -16,10 +16,11 @@ use billing_types::currency::Currency;
 use billing_types::entry::Balance;
 use billing_types::journal::Fact;
 
-use crate::book::{Book, Cancellation, Line, Returned, standing_facts};
+use crate::book::{Book, Cancellation, Returned, standing_facts};
 use crate::debt_with_total::kept_with_total;
 use crate::debt_without_total::RowHistory;
 use crate::gap::shortfall;
+use crate::line::Line;
 use crate::own_sum;
 use crate::sums::Sums;
 

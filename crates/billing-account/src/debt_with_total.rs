@@ -7,7 +7,8 @@ use billing_types::ids::WallTime;
 use billing_types::journal::{Fact, FactKind};
 use billing_types::rule;
 
-use crate::book::{Book, Line, TotalLine};
+use crate::book::{Book, TotalLine};
+use crate::line::Line;
 
 /// Returns the money that stays owed of a debt that is given up, or None if the whole debt stands.
 /// `kept`: the entries that an operator's cancellation keeps.

@@ -13,7 +13,8 @@ use billing_types::reply::InvoiceStatus;
 use billing_types::row_question::Rise;
 use billing_types::rule;
 
-use crate::book::{Book, Line, Numbered, Returned};
+use crate::book::{Book, Numbered, Returned};
+use crate::line::Line;
 
 /// What the reports of a row have shown so far.
 #[derive(Clone)]

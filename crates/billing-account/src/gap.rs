@@ -6,7 +6,8 @@ use billing_types::journal::Doubt;
 use billing_types::reply::InvoiceStatus;
 use billing_types::rule;
 
-use crate::book::{Book, Line, Returned};
+use crate::book::{Book, Returned};
+use crate::line::Line;
 
 /// The gap: what stays unpaid after a payment of ours that came before the debt was stated, or
 /// before a PAID invoice was corrected. Both happen only after a restore.

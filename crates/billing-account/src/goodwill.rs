@@ -8,7 +8,8 @@ use billing_types::journal::{EntryDate, Fact, FactKind, Origin};
 use billing_types::limits::DAY_MS;
 use billing_types::reply::InvoiceStatus;
 
-use crate::book::{Book, Line, Returned, WaiverLine};
+use crate::book::{Book, Returned, WaiverLine};
+use crate::line::Line;
 use crate::older_goodwill;
 use crate::own_sum::{changes, excess_at, missing_at, sums, whole_at};
 use crate::purposes::Purposes;

@@ -18,7 +18,8 @@ use billing_types::ids::{Reference, WallTime};
 use billing_types::journal::{Doubt, EntryDate, Fact, FactKind, OpenDispute, Origin};
 use billing_types::journal_view::Movement;
 
-use crate::book::{Book, Line, standing_facts};
+use crate::book::{Book, standing_facts};
+use crate::line::Line;
 
 /// A person's change counts as a slip for this long.
 const SLIP_MS: u64 = 24 * 60 * 60 * 1_000;

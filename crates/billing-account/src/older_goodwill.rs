@@ -14,7 +14,8 @@ use billing_types::reply::InvoiceStatus;
 use billing_types::time_range::TimeRange;
 
 use crate::balance::Reading;
-use crate::book::{Book, Line, Returned, standing_facts};
+use crate::book::{Book, Returned, standing_facts};
+use crate::line::Line;
 use crate::own_sum::{changes, lost_here, owed_at, whole_at};
 use crate::purposes::Purposes;
 

@@ -15,8 +15,9 @@ use billing_types::ids::WallTime;
 use billing_types::own_sum::OwnSum;
 use billing_types::reply::InvoiceStatus;
 
-use crate::book::{Book, Line, Returned};
+use crate::book::{Book, Returned};
 use crate::gap::shortfall;
+use crate::line::Line;
 use crate::sums::Sums;
 
 /// A position after all facts.

@@ -1,6 +1,7 @@
 //! What the refunds of an invoice can have been for, as `refunds.rs` and `goodwill.rs` return it.
 
-use crate::book::{Line, Returned};
+use crate::book::Returned;
+use crate::line::Line;
 
 /// How much each refund can have returned of an overpayment.
 #[derive(Clone, Default)]

@@ -12,7 +12,8 @@ use billing_types::ids::WallTime;
 use billing_types::journal::{Fact, FactKind};
 
 use crate::balance::Reading;
-use crate::book::{Book, Line, Returned};
+use crate::book::{Book, Returned};
+use crate::line::Line;
 use crate::purposes::Purposes;
 
 /// A way to tell which facts came before a refund.

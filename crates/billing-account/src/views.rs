@@ -4,7 +4,7 @@ use billing_types::journal::Origin;
 use billing_types::{EntryKind, EntryView, OwnSum, StopReason};
 
 use crate::account::Account;
-use crate::book::Line;
+use crate::line::Line;
 
 impl Line {
     /// Whether it is a transfer, but no share, and no payment that the provider shows.

@@ -3,8 +3,8 @@
 use billing_types::journal::Fact;
 
 use crate::account::Account;
-use crate::book::Line;
 use crate::goodwill::{plain_refunds, unexplained};
+use crate::line::Line;
 use crate::own_sum::{waived, whole_at};
 
 impl Account {
