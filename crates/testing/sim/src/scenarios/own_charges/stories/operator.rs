@@ -329,6 +329,8 @@ async fn a_refund_of_a_payment_with_two_entries_is_listed(stage: &Stage) -> Resu
     client
         .strike_payment(id, &payment.request.key, EVIDENCE)
         .await?;
+    let stands = v1::AnswerEntryAction::new(id, &payment.id, v1::EntryAnswer::Stands);
+    stage.act(Action::AnswerEntry(stands)).await?;
     stage
         .expect(InvoiceStatus::Paid, Some(PersonReason::InvoiceChanged))
         .await?;
