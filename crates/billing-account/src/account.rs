@@ -530,14 +530,7 @@ fn entry_questions(
         _ if line.counts && !line.is_all_lost() => question(line),
         // The return may have taken only a part of the true amount.
         Some((Doubt::OtherReportedSum, at)) if line.counts && book.is_plain(at) => question(line),
-        // The return may have taken the money of the other id.
-        Some((Doubt::MayHaveOtherId, at))
-            if line.counts
-                && book.is_plain(at)
-                && book
-                    .payments()
-                    .any(|other| other.is_received() && other.amount == line.amount) =>
-        {
+        Some((Doubt::MayHaveOtherId, at)) if line.counts && has_paid_twin(book, line, at) => {
             question(line)
         }
         _ => None,
@@ -566,6 +559,16 @@ fn own_question(book: &Book, line: &Line, doubt: Doubt) -> Option<Question> {
         _ => line.counts,
     };
     is_asked.then_some(Question::MoneyBack)
+}
+
+/// Whether a payment that was known when this returned one was doubted still has an equal amount.
+/// The return may then have taken that payment's money.
+fn has_paid_twin(book: &Book, returned: &Line, doubted_at: usize) -> bool {
+    let is_twin = |other: &Line| other.position < doubted_at && other.amount == returned.amount;
+    book.is_plain(doubted_at)
+        && book
+            .payments()
+            .any(|other| other.is_received() && is_twin(other))
 }
 
 fn doubt_that_matters(

@@ -361,3 +361,16 @@ fn a_discount_that_leaves_nothing_due_ends_a_reopened_invoice() {
          4d ana asks inv of 49 version 3 => cancelled; total 49",
     );
 }
+
+#[test]
+fn a_retry_after_the_return_of_a_payment_without_an_id_asks_nothing() {
+    check_permitted(
+        "from release 9
+         0s ana finishes inv/1 charged token 1 => paid by L.1.inv; total 49
+         2d web tells inv P1 returned R1 of 49 ref 1 dated 2d => needs a person: FAILED; total 49
+         3d op retries inv => PENDING
+         4d ana asks inv of 49 version 1 => L.2.inv of 49 within 60000 ms, token 2
+         4d ana finishes inv/2 charged token 2 => paid by L.2.inv; total 49
+         4d case of inv => finished",
+    );
+}
