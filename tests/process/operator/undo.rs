@@ -6,7 +6,7 @@ use billing_client::v1::{self, EntryKind, PaymentNews};
 use billing_client::{AttemptOutcome, Terms};
 use billing_core::WallTime;
 use billing_testkit::harness::invoice;
-use billing_testkit::harness::steps::{back_up, restore};
+use billing_testkit::harness::steps::{back_up, restore, shell};
 use serde_json::Value;
 
 use crate::office::{Office, charged, ctl, submit};
@@ -515,6 +515,9 @@ async fn a_file_does_not_repeat_a_cancellation_that_was_undone() -> Result<()> {
     ctl(&test, &undo_newest(&test, "a")?, 0, &[])?;
     ctl(&test, &cancel, 1, &["has undone its cancellation"])?;
     check(&test, "a", ("PENDING", 8_000, 0))?;
-    ctl(&test, "invoice cancel a --reason waived", 0, &[])?;
+    let cancel = "invoice cancel a --reason waived";
+    ctl(&test, cancel, 1, &["may be a late repeat"])?;
+    let in_terminal = format!("echo y | script -qec 'billingctl {cancel}' /dev/null");
+    shell(&test.cluster, &in_terminal)?.expect(0, &[])?;
     check(&test, "a", ("CANCELLED", 0, 0))
 }

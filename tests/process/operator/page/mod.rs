@@ -303,10 +303,10 @@ async fn add_changed_invoices(cluster: &Cluster) -> Result<()> {
     ] {
         let first = OwnCharge::new(id, 8_000, "EUR", "cus-1");
         let changed = OwnCharge::new(id, total_minor, "EUR", customer).version(1);
-        for charge in [first, changed] {
-            let send = |_| async { Ok(ChargeOutcome::charged(&format!("pi_{id}"))) };
-            cluster.client.charge_once(&charge, "app/1", send).await?;
-        }
+        let send = |_| async { Ok(ChargeOutcome::charged(&format!("pi_{id}"))) };
+        cluster.client.charge_once(&first, "app/1", send).await?;
+        let result = cluster.client.charge_once(&changed, "app/1", send).await;
+        assert_eq!(result.is_ok(), customer == "cus-1", "{id}: {result:?}");
     }
     Ok(())
 }
