@@ -236,7 +236,9 @@ async fn a_begin_that_could_mean_wrong_money_is_refused() -> Result<()> {
 async fn no_text_refuses_a_report_but_a_doubtful_amount_does() -> Result<()> {
     let (_folder, cluster) = start(1, &[]).await?;
     let node = &cluster.http_address(1);
-    let stack_trace = json!("Error\n\tat charge()".repeat(5_000)).to_string();
+    let long_text = "Error\n\tat charge()".repeat(5_000);
+    let hash = billing_core::Reference::or_hash(&long_text);
+    let stack_trace = json!(long_text).to_string();
     // Each value is JSON as a program may write it, with the payment id that it stands for.
     let values = [
         (r#""pay\u005f\"7\"""#, Some(r#"pay_"7""#)),
@@ -246,7 +248,7 @@ async fn no_text_refuses_a_report_but_a_doubtful_amount_does() -> Result<()> {
         (r#""""#, None),
         (r#""cut\ud83d""#, None),
         ("\"C:\\dir\nand a raw line break\"", None),
-        (&stack_trace, None),
+        (&stack_trace, Some(hash.as_str())),
     ];
     for (nth, (value, payment_id)) in values.into_iter().enumerate() {
         for (outcome, field, reason) in [

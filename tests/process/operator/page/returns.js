@@ -98,6 +98,9 @@ test("a clerk undoes a mistyped payment, and resolves the charge again", async (
   await checkAccessible(page);
   await confirm(page);
   assert.equal(get("lost").status, "REVIEW");
+  // A form is outdated once a search at the provider counts.
+  const deadline = Date.now() + 30_000;
+  while (get("lost").open_attempt.look_up_in_ms > 0) assert(Date.now() < deadline);
   await resolve("pay_3");
 });
 

@@ -51,7 +51,8 @@ async fn a_missing_card_is_no_technical_problem_and_no_charge_is_feared() -> Res
     let resolve = "charge resolve lost --key local.1.lost --not-charged --evidence searched";
     ctl(&test, resolve, 0, &[])?;
     let list = "invoice list --needs-person stalled -o name";
-    ctl(&test, list, 0, &["lost", "no-card"])?;
+    // The application gets time to call after "not charged".
+    assert_eq!(ctl(&test, list, 0, &[])?.trim(), "no-card");
     let cause = format!("the last known cause is \"{WORDS}\"");
     ctl(&test, "invoice explain no-card", 0, &[&cause])?;
     let as_text = "&lt;b&gt;card&lt;/b&gt; on file for this attempt";
