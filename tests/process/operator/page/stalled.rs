@@ -59,7 +59,8 @@ async fn a_missing_card_is_no_technical_problem_and_no_charge_is_feared() -> Res
     for (path, words) in [
         ("/invoice?id=no-card", as_text),
         ("/invoice?id=no-card", "ask the customer for that"),
-        ("/invoice?id=lost", "may charge it whenever it next asks"),
+        ("/invoice?id=no-card", "may charge it whenever it next asks"),
+        ("/invoice?id=lost", "charges it when it next asks"),
         ("/invoices?needs=stalled", as_text),
         ("/", "follow its advice"),
     ] {

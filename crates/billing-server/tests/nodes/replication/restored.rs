@@ -116,6 +116,17 @@ impl Site {
         Ok(())
     }
 
+    /// Replaces the backup by one whose ledger uses `release`.
+    fn back_up_at(&self, release: u32) -> Result<()> {
+        let config = self.cluster.config(1);
+        let upgrade = FinishUpgrade {
+            release,
+            settled_kept: config.settled_kept,
+            audit_kept: config.audit_kept,
+        };
+        write_backup(&self.backup(), Some(upgrade))
+    }
+
     fn nobody_ended(&self) -> Result<()> {
         self.cluster.none_ended(&self.cluster.ids())
     }
@@ -133,13 +144,7 @@ impl Site {
 /// upgrade until node 3 is restarted.
 pub async fn without_node_3_at_release(release: u32) -> Result<Cluster> {
     let mut site = Site::new()?;
-    let config = site.cluster.config(1);
-    let upgrade = FinishUpgrade {
-        release,
-        settled_kept: config.settled_kept,
-        audit_kept: config.audit_kept,
-    };
-    write_backup(&site.backup(), Some(upgrade))?;
+    site.back_up_at(release)?;
     site.restore_all(FIRST)?;
     // Both meet node 3 before they meet each other, so no node leads while node 3 runs.
     site.cluster.network.set(1, 2, Fault::Cut);
@@ -346,6 +351,8 @@ async fn an_outdated_folder_under_the_same_id_ends_only_itself() -> Result<()> {
 #[ignore = "long"]
 async fn a_member_that_is_lost_after_the_meeting_holds_up_no_node() -> Result<()> {
     let mut site = Site::new()?;
+    // An older ledger would wait for the upgrade of all members.
+    site.back_up_at(billing_core::limits::RELEASE)?;
     site.cluster.tune = patient;
     site.restore_all(FIRST)?;
     site.start(&[1, 2, 3]).await?;
