@@ -122,9 +122,6 @@ impl Visit<'_> {
                 Some(step) if step.kind() == NextStepKind::ExplainRefund => {
                     self.explain_refund(&step.entry_id).await
                 }
-                Some(step) if step.kind() == NextStepKind::SplitPayment => {
-                    self.share_nothing(step).await
-                }
                 _ if known.person_reason() == Some(PersonReason::NoPaymentFound)
                     && !is_payment_missed =>
                 {
@@ -230,13 +227,6 @@ impl Visit<'_> {
         self.client.act(request).await.map(drop)
     }
 
-    /// No customer pays two invoices at once.
-    async fn share_nothing(&self, step: &v1::NextStep) -> Result<(), Failure> {
-        let none =
-            v1::SplitPaymentRequest::new(&self.debt.id, &step.entry_id, &step.other_invoice_id, 0);
-        self.client.split_payment(none).await.map(drop)
-    }
-
     /// Tells the ledger that the company gives up the returned money of a cancelled invoice.
     async fn give_up_late_return(&self) -> Result<(), Failure> {
         let check = v1::CheckLateReturnAction::new(&self.debt.id);
@@ -338,7 +328,11 @@ impl Visit<'_> {
             .act(v1::ActRequest::new(Action::AnswerEntry(stands)))
             .await?;
         let known = self.client.get_balance(&self.debt.id, false).await?;
-        let excess = known.balance.map_or(0, |balance| balance.to_refund_minor);
+        // The balance shows no sum to refund while it may be owed, or meant for another invoice.
+        let sum = known
+            .collection
+            .and_then(|collection| collection.own_charge?.sum);
+        let excess = sum.map_or(0, |sum| -sum.open_minor);
         if excess > 0 {
             let keep = v1::KeepAction::new(&self.debt.id, entry, excess);
             let mut request = v1::ActRequest::new(Action::Keep(keep));
