@@ -37,7 +37,7 @@ pub struct Line {
     pub(crate) explained_at: usize,
     /// For a refund: the least that was a gift, by an operator's word.
     pub sure_gift: u64,
-    /// For a refund: see [`FactKind::RefundAssumed`].
+    /// For a refund: see [`billing_types::FactKind::RefundAssumed`].
     pub(crate) assumed: Option<u64>,
     /// For a payment: what refunds, lost disputes and splits have taken from it.
     pub refunded: u64,
