@@ -1,5 +1,8 @@
 //! Two ids of one payment, as Stripe's `pi_` and `ch_`, and the cause of each question.
 
+use billing_core::OwnChargeState;
+
+use crate::check::{Play, check};
 use crate::early_news::empty;
 use crate::order_of_news::each_order;
 use crate::reversals::{DAY_MS, end, is_charged_again, paid, tell};
@@ -30,6 +33,63 @@ fn a_second_id_adds_no_money_until_a_person_says_that_it_is_another_payment() {
     let overpaid = "REVIEW, owed 80, paid 160, to refund 80; question";
     assert_eq!(end(&play), overpaid);
     assert_eq!(play.movements("inv"), "day 0: 160");
+}
+
+#[test]
+fn a_late_look_up_may_show_the_payment_of_a_later_attempt_under_a_second_id() {
+    let mut play = empty(false);
+    play.ask(0, "ana asks inv of 80 looks 1s window 1s");
+    play.ask(0, "ana finishes inv/1 unknown ended token 1");
+    play.ask(DAY_MS, "ben asks inv of 80 looks 1s");
+    play.ask(DAY_MS, "op resolves inv/1 not charged confirmed");
+    play.ask(DAY_MS, "ana asks inv of 80");
+    play.ask(DAY_MS, "ana finishes inv/2 charged id P1 token 2");
+    play.ask(DAY_MS, "ben answers inv/1 charged id C1");
+    assert_eq!(play.questions("inv"), "C1 MayHaveOtherId");
+    let state = play.own_invoice("inv").state;
+    assert!(matches!(
+        state,
+        OwnChargeState::WithNextCall { to_refund: 0, .. }
+    ));
+    play.ask(DAY_MS, JOIN);
+    assert_eq!(end(&play), PAID);
+}
+
+#[test]
+fn a_payment_that_runs_under_its_second_id_can_be_ended_after_the_join() {
+    let mut play = paid();
+    tell(
+        &mut play,
+        &[
+            "web tells inv C1 succeeded of 80 dated 3d",
+            "web tells inv C1 returned R1 of 80 dated 2d",
+            JOIN,
+        ],
+    );
+    assert!(is_pending(&play));
+    tell(&mut play, &["web tells inv C1 failed checked"]);
+    assert!(!is_pending(&play));
+}
+
+fn is_pending(play: &Play) -> bool {
+    let collection = play.view("inv").unwrap().collection.unwrap();
+    !collection.own_charge.unwrap().pending.is_empty()
+}
+
+#[test]
+fn a_payment_that_an_attempt_has_claimed_is_offered_to_no_other_invoice() {
+    check(
+        "from release 9
+         0s  ana asks inv of 80 window 1s         => L.1.inv of 80 within 1000 ms, token 1
+         0s  ana finishes inv/1 unknown token 1   => unknown: L.1.inv of ana, look up in 301000 ms
+         0s  ben asks other of 30                 => L.1.other of 30 within 60000 ms, token 2
+         0s  ben finishes other/1 declined token 2 => not before 60000 ms
+         1s  ana changes inv transfer T1 of 50    => unknown: L.1.inv of ana, look up in 300000 ms; 30 due
+         1s  web tells inv P1 succeeded of 80     => unknown: L.1.inv of ana, look up in 300000 ms
+         1s  case of other                        => question
+         2s  web tells inv P1 succeeded of 80 ref 1 => needs a person: REVIEW
+         2s  case of other                        => awaits its application",
+    );
 }
 
 #[test]

@@ -281,7 +281,10 @@ impl Ledger {
             .collect();
         let has_excess = paid.account().sums.excess() > 0;
         let has_shares = !recipients_of(paid, id).is_empty();
-        if !asked.is_empty() && may_have_some_of(paid, id) && (lists_others || has_excess) {
+        // An attempt may have claimed the payment since, and nobody can split such a payment.
+        let is_claimed = holds_doubted_payments(&self.cx) && is_of_attempt(paid, id);
+        let is_offered = may_have_some_of(paid, id) && !is_claimed;
+        if !asked.is_empty() && is_offered && (lists_others || has_excess) {
             return;
         }
         for other in asked.iter().chain([holder]) {
@@ -363,6 +366,11 @@ fn may_have_some_of(invoice: &Invoice, id: &Reference) -> bool {
     let account = invoice.account();
     let line = account.book.line(id);
     line.is_some_and(|line| line.left() > 0 || line.is_payer_asked)
+}
+
+fn is_of_attempt(invoice: &Invoice, id: &Reference) -> bool {
+    let account = invoice.account();
+    account.book.line(id).is_some_and(|line| line.posting.own)
 }
 
 pub(super) fn stop_awaiting(invoice: &mut Invoice, payment: &RecordedPayment) {

@@ -30,7 +30,7 @@ pub(super) fn in_words(invoice: &OwnInvoiceView) -> String {
 
 impl Play {
     /// An invoice as its application sees it.
-    pub(super) fn own_invoice(&self, id: &str) -> OwnInvoiceView {
+    pub fn own_invoice(&self, id: &str) -> OwnInvoiceView {
         let id = invoice(id);
         let number = self.ledger.archived_number(&id);
         let record = number.map(|number| self.archive[&number].as_slice());

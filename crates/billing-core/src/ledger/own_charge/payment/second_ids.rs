@@ -9,7 +9,7 @@ use billing_types::{
 };
 
 use super::questions::question_payment;
-use super::tracked::{attempt_of, entry_of, note_date};
+use super::tracked::{Report, Source, attempt_of, entry_of, note_date, track_payment};
 use crate::ledger::money::{
     MoneyChangeCause, append_fact, await_retry, change_money, check_room, doubt_money_back,
 };
@@ -50,6 +50,22 @@ pub(super) fn doubt_twin_of_returned(
     {
         question_payment(cx, invoice, new.id().clone(), Doubt::MayHaveOtherId);
     }
+}
+
+/// Returns the doubt about a payment that a look-up has found for an attempt, after a later attempt
+/// has paid. A search by the invoice's id may show that later payment under a second id.
+pub(super) fn doubt_about_search(
+    cx: &Context,
+    invoice: &Invoice,
+    report: &Report<'_>,
+) -> Option<Doubt> {
+    let asked = report.attempt?;
+    let has_later_payment = invoice.attempts().any(|attempt| {
+        attempt.number > asked && invoice.payment_of_attempt(attempt.number).is_some()
+    });
+    let is_searched = matches!(report.source, Source::LookUp(_));
+    (cx.has(Addition::EqualPaymentsAsk) && is_searched && has_later_payment)
+        .then_some(Doubt::MayHaveOtherId)
 }
 
 /// Makes one payment of two entries, with the returns and refunds of both. Later news under
@@ -105,6 +121,9 @@ pub(super) fn join_payments(
         note_date(invoice.change(), &payment, returned.at());
         await_retry(invoice);
     }
+    if cx.has(Addition::EqualPaymentsAsk) {
+        move_pending(invoice, second.id(), kept.id())?;
+    }
     change_money(cx, invoice, MoneyChangeCause::Other, |cx, invoice| {
         let entry = second.id().clone();
         let same_as = kept.id().clone();
@@ -120,6 +139,23 @@ pub(super) fn join_payments(
             }
         }
     });
+    Ok(())
+}
+
+/// Lets the kept payment wait for the outcome of its second id, because all later news goes to it.
+fn move_pending(
+    invoice: &mut InvoiceHandle,
+    second: &Reference,
+    kept: &Reference,
+) -> Result<(), Rejection> {
+    if let Some(pending) = invoice.tracked(second).and_then(|payment| payment.pending) {
+        let kept = invoice.provider_id_of(kept).clone();
+        let changed = invoice.change();
+        track_payment(changed, &kept)?
+            .pending
+            .get_or_insert(pending);
+        track_payment(changed, second)?.pending = None;
+    }
     Ok(())
 }
 

@@ -10,7 +10,7 @@ use billing_types::{
 use super::life_cycle::record_status;
 use super::outcome::record_attempts_payment;
 use super::questions::{has_other_sum, question_payment, settle_by_entry};
-use super::second_ids::doubt_twin_of_returned;
+use super::second_ids::{doubt_about_search, doubt_twin_of_returned};
 use super::tracked::{
     Order, Report, Source, end_pending, entry_of, has_ended_before, holds_entry, is_unresolved,
     note_date, order_of, succeeded, track_payment, unnamed_payment_of,
@@ -42,6 +42,7 @@ pub(super) fn record_success(
     };
     let doubt = doubt
         .or_else(|| doubt_about_origin(invoice, &report))
+        .or_else(|| doubt_about_search(cx, invoice, &report))
         .map(|doubt| stored_doubt(cx, doubt));
     match attempt_with_this_outcome(cx, invoice, &report) {
         Some(number) => {
