@@ -76,7 +76,7 @@ events! {
         OperatorFoundNoReversal,
         OperatorCheckedFailedRefund,
         OutdatedCallRefused,
-        FeeWaitedForAttempt,
+        FeeCameDuringAttempt,
         FeeCameAfterPayment,
         CancelledBeforeBegin,
         CancelledDuringCharge,

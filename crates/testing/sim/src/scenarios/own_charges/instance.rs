@@ -178,10 +178,17 @@ impl Process {
             return;
         }
         self.company.note_told(debt);
+        let calls = self.company.calls();
+        let newest = calls.iter().rfind(|call| call.invoice == debt.id);
+        if newest.is_none_or(|call| call.amount != debt.amount) {
+            return;
+        }
         match state.reason() {
-            _ if state.total_minor != debt.amount.cast_signed() => {}
             ChargeReason::Paid => self.count(Event::FeeCameAfterPayment, debt),
-            _ => self.count(Event::FeeWaitedForAttempt, debt),
+            ChargeReason::Held | ChargeReason::Pending | ChargeReason::OutcomeUnknown => {
+                self.count(Event::FeeCameDuringAttempt, debt);
+            }
+            _ => {}
         }
     }
 
