@@ -24,7 +24,7 @@ from ._errors import (
 from ._events import EventEntry, EventInvoice, EventPage, InvoiceEvent
 from ._invoices import OwnInvoice
 from ._lease import Lease, OpenAttempt
-from ._look_up import LookUp, LookUpOutcome, NoPayment
+from ._look_up import Found, LookUp, LookUpOutcome, NoPayment
 from ._news import Failed, PaymentNews, PaymentStatus, Refunded, RefundPurpose, Returned, Reversed
 from ._outcomes import (
     Charged,
@@ -32,6 +32,7 @@ from ._outcomes import (
     ChargeResult,
     ChargeState,
     Declined,
+    NoAnswer,
     NotSent,
     Outcome,
     Pending,
@@ -53,6 +54,7 @@ __all__ = [
     "EventInvoice",
     "EventPage",
     "Failed",
+    "Found",
     "HeldByOther",
     "Holder",
     "InvoiceEvent",
@@ -61,6 +63,7 @@ __all__ = [
     "LeaseLost",
     "LookUp",
     "LookUpOutcome",
+    "NoAnswer",
     "NoPayment",
     "NotReported",
     "NotSent",

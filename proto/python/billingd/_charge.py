@@ -18,13 +18,12 @@ from collections.abc import Callable
 from concurrent import futures
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, TypeVar
 
 from ._errors import ClientStopped, NotReported, Refused, Unavailable
 from ._flag import CANCELLED_WAIT_S, Flag
 from ._lanes import Turn
 from ._lease import Lease, usable
-from ._leftovers import Leftovers
 from ._messages import CLASSES
 from ._news import Failed, as_decline
 from ._nodes import DENIALS, SAME_NODE_AFTER_DENIAL_S, Nodes, Stopped, WaitForRoom
@@ -33,6 +32,7 @@ from ._outcomes import (
     ChargeReason,
     ChargeResult,
     ChargeState,
+    NoAnswer,
     NotSent,
     Pending,
     Permission,
@@ -43,7 +43,6 @@ from ._outcomes import (
 )
 from ._runtime import now, prepare_green_threads
 from ._stopping import RunningCharges
-from ._task_groups import TaskGroupWatch
 from ._threads import Threads
 
 _Answer = TypeVar("_Answer")
@@ -82,11 +81,6 @@ class ChargeRequest:
     threads: Threads
 
 
-class _Refusal(NamedTuple):
-    state: ChargeState
-    look_up_ticket: str = ""
-
-
 # The charges whose threads run, here or in the parent of this process.
 _running: set["Charge"] = set()
 
@@ -106,11 +100,7 @@ def finish_reports(nodes: Nodes | None = None) -> None:
 class Charge:
     """One Begin, and the attempt that it permits."""
 
-    look_up_ticket: str
-    """Set with a refusal that asks for a look-up."""
-
     def __init__(self, request: ChargeRequest) -> None:
-        self.look_up_ticket = ""
         self._request = request
         self._nodes = request.nodes
         self._pid = os.getpid()
@@ -125,14 +115,12 @@ class Charge:
         # What the function has returned. It is right at every instant at which the program can be
         # interrupted.
         self._returned: object = _NOT_STARTED
-        # Whether the function, or work that it has started, may still send. Likewise always right.
-        self._may_go_on = False
         # Whether a thread has begun to work for this charge.
         self._has_thread = False
         # Set once the function has ended, or will never start.
         self._left = Flag()
         # The permission, the refusal or the error of Begin.
-        self._answer: Permission | _Refusal | Exception
+        self._answer: Permission | ChargeState | Exception
         self._answered = Flag()
         # The result or the error of the report. None: nothing was reported.
         self._reported: ChargeResult | NotReported | None = None
@@ -148,9 +136,8 @@ class Charge:
                 self._check_turn()
                 self._answered.wait()
                 answer = self._checked_answer()
-                if isinstance(answer, _Refusal):
-                    self.look_up_ticket = answer.look_up_ticket
-                    return ChargeResult(None, answer.state)
+                if isinstance(answer, ChargeState):
+                    return ChargeResult(None, answer)
                 if self._may_start(answer):
                     self._send(send, answer)
             except BaseException as error:
@@ -175,9 +162,8 @@ class Charge:
                 await self._answered.wait_async()
                 self._turn.leave()
                 answer = self._checked_answer()
-                if isinstance(answer, _Refusal):
-                    self.look_up_ticket = answer.look_up_ticket
-                    return ChargeResult(None, answer.state)
+                if isinstance(answer, ChargeState):
+                    return ChargeResult(None, answer)
                 if self._may_start(answer):
                     await self._send_async(send, answer)
             except BaseException as error:
@@ -196,50 +182,19 @@ class Charge:
         return self._result()
 
     def _send(self, send: Callable[[Permission], object], given: Permission) -> None:
-        leftovers = Leftovers(given)
-        leftovers.start()
-        self._may_go_on = True
         self._returned = _INTERRUPTED
-        try:
-            self._returned = send(given)
-        except Exception as error:
-            self._may_go_on = not leftovers.has_ended(error)
-            raise
+        self._returned = send(given)
         drop_later_work(self._returned)
-        self._may_go_on = not leftovers.has_ended(self._returned)
-        self._check_not_sent(leftovers)
 
     async def _send_async(self, send: Callable[[Permission], object], given: Permission) -> None:
         cancellations = _cancellations()
-        leftovers = Leftovers(given)
-        leftovers.start()
-        self._may_go_on = True
         self._returned = _INTERRUPTED
-        try:
-            with TaskGroupWatch() as groups:
-                returned = send(given)
-                self._returned = await returned if inspect.isawaitable(returned) else returned
-        except Exception as error:
-            self._may_go_on = _cancellations() > cancellations or not leftovers.has_ended(error)
-            raise
-        drop_later_work(self._returned)
-        is_cancelled = _cancellations() > cancellations
-        self._may_go_on = is_cancelled or not leftovers.has_ended(self._returned)
-        was_cut_short = is_cancelled or (groups.has_failed and leftovers.is_in_use(self._returned))
-        if was_cut_short and not isinstance(self._returned, Charged | Pending):
-            # The function has caught a cancellation, or a group has cancelled one of its tasks. A
-            # thread that either has awaited may still send.
-            self._returned = Unknown("the function was cancelled")
-        self._check_not_sent(leftovers)
-
-    def _check_not_sent(self, leftovers: Leftovers) -> None:
-        """`NotSent` frees the invoice, so it does not count while other work may send. `Declined`
-        does, because it says that the provider has answered the request."""
-        # A job that starts after this check must find `may_send` false.
-        leftovers.permission._end()
-        if isinstance(self._returned, NotSent) and leftovers.has_running_call(self._returned):
-            self._may_go_on = True
-            self._returned = Unknown("the function has left work that may send")
+        returned = send(given)
+        returned = await returned if inspect.isawaitable(returned) else returned
+        # If the function has caught a cancellation, a thread that it has awaited may still send.
+        counts = isinstance(returned, Charged | Pending) or _cancellations() <= cancellations
+        self._returned = returned if counts else Unknown("the function was cancelled")
+        drop_later_work(returned)
 
     def _start(self) -> None:
         self._request.running.refuse_if_ending()
@@ -267,7 +222,7 @@ class Charge:
             self._request.running.refuse_if_ending()
             raise
 
-    def _checked_answer(self) -> Permission | _Refusal:
+    def _checked_answer(self) -> Permission | ChargeState:
         if isinstance(self._answer, Exception):
             raise self._answer
         return self._answer
@@ -348,7 +303,7 @@ class Charge:
             _running.discard(self)
             self._finished.set()
 
-    def _begin(self) -> Permission | _Refusal:
+    def _begin(self) -> Permission | ChargeState:
         reissues = 0
         until = self._turn.until
         try:
@@ -368,7 +323,7 @@ class Charge:
             if not (self._is_awaited and self._permission):
                 self._turn.leave()
 
-    def _begin_once(self, until: float) -> Permission | _Refusal:
+    def _begin_once(self, until: float) -> Permission | ChargeState:
         is_ending = self._request.running.is_ending
         wait = WaitForRoom(is_wanted=lambda: not (is_ending.is_set() or self._left.is_set()))
         try:
@@ -382,12 +337,12 @@ class Charge:
             if refused.reason not in DENIALS and (refusal := self._after_refusal()):
                 return refusal
             raise
-        if isinstance(answer, Permission) or answer.state.reason in _CLOSED:
+        if isinstance(answer, Permission) or answer.reason in _CLOSED:
             self._may_hide_permission = False
             return answer
         return self._after_refusal() or answer
 
-    def _after_refusal(self) -> _Refusal | None:
+    def _after_refusal(self) -> ChargeState | None:
         """Gives back the permission of another copy than the refused one, and returns the invoice's
         new state. The lease or the send window of that permission can have ended since."""
         state = None
@@ -397,7 +352,7 @@ class Charge:
             except (Unavailable, ValueError):  # ValueError: the client is closed.
                 return None
         self._may_hide_permission = False
-        return _Refusal(state) if state else None
+        return state
 
     def _give_back(self, until: float) -> ChargeState | None:
         """Returns `None` if no copy has got a permission, or the cluster refuses the call."""
@@ -412,7 +367,7 @@ class Charge:
         self._end_callers_lease()
         return state_from_wire(response.state)
 
-    def _ask(self, until: float, wait: WaitForRoom) -> Permission | _Refusal:
+    def _ask(self, until: float, wait: WaitForRoom) -> Permission | ChargeState:
         self._refuse_child()
         response, sent_at = self._nodes.call_with("Begin", self._next_copy, until, None, wait)
         if response.refusal.reason == ChargeReason.HELD.value and self._copies_sent > 1:
@@ -420,7 +375,7 @@ class Charge:
             until = max(until, now() + self._request.timeout)
             response, sent_at = self._nodes.call_with("Begin", self._next_copy, until, None, wait)
         if not response.HasField("permission"):
-            return _Refusal(state_from_wire(response.refusal), response.refusal.look_up_ticket)
+            return state_from_wire(response.refusal)
         # The cluster has measured both times when it applied the copy that was answered.
         granted = response.permission
         self._lease_until = sent_at + usable(granted.expires_in_ms / 1000)
@@ -451,7 +406,7 @@ class Charge:
 
     def _renew_until_left(self, token: int) -> None:
         """Renews the lease with the TTL that it has, until the function ends or the cluster
-        refuses. It takes no permission, because `Leftovers` counts the references to that."""
+        refuses."""
         invoice_id = self._request.begin.invoice_id
         while os.getpid() == self._pid:
             pause = max((self._lease_until - now()) / _RENEWALS_PER_TTL, _RENEWAL_PAUSE_S_MIN)
@@ -490,10 +445,13 @@ class Charge:
             returned = as_decline(returned)
         outcome = outcome_of(returned, permission.amount_minor)
         self._end_callers_lease()
-        self._check_name(permission)
+        has_wrong_name = self._has_sent_wrong_name(permission)
+        if has_wrong_name and isinstance(outcome, NoAnswer):
+            outcome = Unknown(outcome.detail)
         until = now() + request.report_for
         try:
             fields = outcome_to_wire(outcome, failed_payment)
+            fields["function_ended"] = not (has_wrong_name or isinstance(outcome, Unknown))
             with suppress(Unavailable):
                 first_until = min(until, now() + request.timeout)
                 return ChargeResult(outcome, self._finish(permission, fields, first_until))
@@ -506,22 +464,22 @@ class Charge:
             _log.error("%s", failure)
             return failure
 
-    def _check_name(self, permission: Permission) -> None:
+    def _has_sent_wrong_name(self, permission: Permission) -> bool:
         """If the function has sent the other name than its setting says, a look-up searches in
         vain. Its "no payment" then needs a person, as if the function still ran."""
         other = "key" if self._request.begin.sends_reference else "reference"
-        if permission._names_read == {other}:
-            self._may_go_on = True
-            message = (
-                "no look-up can find attempt %s: send the reference with sends_reference=True, "
-                "and the key without it"
-            )
-            _log.warning(message, permission._key)
+        if permission._names_read != {other}:
+            return False
+        message = (
+            "no look-up can find attempt %s: send the reference with sends_reference=True, "
+            "and the key without it"
+        )
+        _log.warning(message, permission._key)
+        return True
 
     def _finish(self, permission: Permission, outcome: dict[str, Any], until: float) -> ChargeState:
         """Repeats a denied report, because new credentials may arrive in time."""
         fields = {"key": permission.key, "token": permission.token, **outcome}
-        fields["function_ended"] = not self._may_go_on
         while True:
             self._refuse_child()
             try:

@@ -157,11 +157,13 @@ class Client:
         number of processes may call this for the same invoice.
 
         `send` must send one request to the provider, with its library's retries off, and return
-        `Charged`, `Pending` or `Failed` for a payment, or else `Declined`, `NotSent` or `Unknown`.
-        Any other value and any exception mean unknown, and the exception propagates. Without
-        `keys_honoured`, no process then charges the invoice until news, a look-up or a person has
-        said what happened. When `send` returns, no task or thread that it has started may still
-        send.
+        `Charged`, `Pending` or `Failed` for a payment, or else `Declined` or `NotSent`. It returns
+        `NoAnswer` for its HTTP library's own errors and for a status 5xx. After any of these, no
+        task, thread or job that it has started may still send. `Unknown`, any other value and any
+        exception mean that the request may still leave, and the exception propagates.
+
+        After `NoAnswer` or an unknown outcome, no process charges the invoice until news, a look-up
+        or a person has said what happened, unless you have set `keys_honoured`.
 
         Call again after the result's `call_again_in`, until that is `None`. In a burst, the call
         waits for its turn while the cluster answers other calls of this client.
@@ -178,10 +180,10 @@ class Client:
             an attempt whose outcome is unknown.
         lease: a lease on the invoice that you hold already. The report of the outcome ends it.
         report_for: for how many seconds the report is repeated while no node takes it.
-        look_up: asks the provider about an earlier attempt that is pending or unknown, and returns
-            `Charged`, `Pending`, `Failed`, `Returned`, `Refunded` or `NoPayment`. Any other value
-            changes nothing, and so does an exception, which propagates. It is called at most once.
-            If its answer frees the invoice, this call goes on to `send`.
+        look_up: asks the provider before each attempt, about one that is pending or unknown, and to
+            check a new payment. It returns a list of `Found` with all that the provider has for the
+            invoice, or else one status or `NoPayment` for the asked attempt. After any other value
+            or an exception, nothing is charged. The exception propagates, except from a check.
         sends_reference: `send` gives the provider `Permission.reference`, and not the key. Only a
             caller with the same setting continues the attempt or looks it up.
         version: a number that you raise with each change of the invoice. A higher one corrects the

@@ -1,17 +1,29 @@
-"""Lets the application look up an attempt that is pending or unknown, and reports what it finds.
+"""Runs the application's look-up whenever the cluster asks for it, and reports what it finds.
 
-The cluster decides when to ask, and what the answer proves: see docs/internals/own-payments.md.
+The cluster decides when to ask, and what the answer proves: see docs/internals/look-ups.md.
 """
 
 import asyncio
 import inspect
 import logging
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import KW_ONLY, dataclass, replace
+from datetime import datetime
 from typing import Any
 
 from ._charge import Charge, ChargeRequest, drop_later_work
-from ._news import Failed, Refunded, Returned, failure_to_wire, money_back_to_wire, required_id
+from ._news import (
+    Failed,
+    PaymentNews,
+    Refunded,
+    Returned,
+    Reversed,
+    failure_to_wire,
+    money_back_to_wire,
+    payment_to_wire,
+    required_id,
+)
 from ._outcomes import (
     Charged,
     ChargeReason,
@@ -26,23 +38,36 @@ from ._outcomes import (
     wire_text,
 )
 from ._runtime import now
+from ._values import checked_id
+
+# How many look-ups may come before one permission. A ledger that has lost entries asks about one
+# reference after the other. At the limit, the call returns its refusal, and the next one goes on.
+_LOOK_UPS_MAX = 32
+_OPEN = (ChargeReason.OUTCOME_UNKNOWN, ChargeReason.PENDING)
 
 _log = logging.getLogger("billingd")
 
 
 @dataclass(frozen=True)
 class LookUp:
-    """The attempt that your look-up is to find at the provider.
+    """The invoice whose payments your look-up is to find at the provider.
 
-    It has only the name that `sends_reference` says you send. A search for the other one would find
-    no payment, and the customer would pay again.
+    It also names one attempt: an earlier one, or else the next. It has only the name that
+    `sends_reference` says you send. A search for the other one would find no payment, and the
+    customer would pay again.
     """
 
     _name: str
     _is_reference: bool
     payment_id: str | None
     """The provider's id of the pending payment, or its hash if it has over 128 bytes or a control
-    character. `None`: the outcome is unknown."""
+    character. `None`: search for the payments."""
+    _: KW_ONLY
+    invoice_id: str
+    customer_id: str
+    currency: str
+    is_open: bool
+    """The attempt is pending, or its outcome is unknown."""
 
     @property
     def key(self) -> str:
@@ -64,7 +89,22 @@ class NoPayment:
     """The provider has answered, and shows no payment for the attempt."""
 
 
-LookUpOutcome = Charged | Pending | Failed | Returned | Refunded | NoPayment
+@dataclass(frozen=True)
+class Found:
+    """A payment, a return, a refund or a reversal in the list that a look-up returns."""
+
+    status: PaymentNews | Reversed
+    _: KW_ONLY
+    reference: str | None
+    """The reference or the key that the provider shows with the payment. `None`: it shows none."""
+    at: datetime | None = None
+    """When it got this status by the provider's clock, with a time zone."""
+    customer_id: str | None = None
+    """Your id of the customer who has paid. A payment without one of the invoice's references needs
+    a person, unless it states this, its currency and the amount due."""
+
+
+LookUpOutcome = list[Found] | Charged | Pending | Failed | Returned | Refunded | NoPayment
 
 
 def charge(
@@ -72,17 +112,20 @@ def charge(
     send: Callable[[Permission], object],
     look_up: Callable[[LookUp], object] | None,
 ) -> ChargeResult:
-    """Charges, after one look-up if the cluster asks for it."""
-    first = Charge(request)
-    result = first.run(send)
-    if look_up is None or not first.look_up_ticket:
-        return result
-    found = look_up(_question(request, result.state))
-    answer = _answer_of(request, found, result.state.key)
-    if answer is None:
-        return result
-    state = _send(request, result.state.key, first.look_up_ticket, answer)
-    return Charge(request).run(send) if _may_be_free(request, state) else ChargeResult(None, state)
+    """Charges, and runs each look-up that the cluster asks for before and after that."""
+    look_ups = 0
+    while True:
+        result = Charge(request).run(send)
+        if look_up is None or not _needs_look_up(request, result, look_ups):
+            return result
+        look_ups += 1
+        state = None
+        with _logging_failed_check(result):
+            found = look_up(_question(request, result))
+            if answer := _answer_of(request, found, result.state.key):
+                state = _send(request, result.state, answer)
+        if state is None or _is_check(result) or not _may_be_free(request, state):
+            return replace(result, state=state or result.state)
 
 
 async def charge_async(
@@ -91,31 +134,72 @@ async def charge_async(
     look_up: Callable[[LookUp], object] | None,
 ) -> ChargeResult:
     """As `charge`, and awaits both functions."""
-    first = Charge(request)
-    result = await first.run_async(send)
-    if look_up is None or not first.look_up_ticket:
-        return result
-    found = look_up(_question(request, result.state))
-    found = await found if inspect.isawaitable(found) else found
-    answer = _answer_of(request, found, result.state.key)
-    if answer is None:
-        return result
-    state = await asyncio.to_thread(_send, request, result.state.key, first.look_up_ticket, answer)
-    if _may_be_free(request, state):
-        return await Charge(request).run_async(send)
-    return ChargeResult(None, state)
+    look_ups = 0
+    while True:
+        result = await Charge(request).run_async(send)
+        if look_up is None or not _needs_look_up(request, result, look_ups):
+            return result
+        look_ups += 1
+        state = None
+        with _logging_failed_check(result):
+            found = look_up(_question(request, result))
+            found = await found if inspect.isawaitable(found) else found
+            if answer := _answer_of(request, found, result.state.key):
+                state = await asyncio.to_thread(_send, request, result.state, answer)
+        if state is None or _is_check(result) or not _may_be_free(request, state):
+            return replace(result, state=state or result.state)
 
 
-def _question(request: ChargeRequest, state: ChargeState) -> LookUp:
-    is_reference = request.begin.sends_reference
-    name = state.reference if is_reference else state.key
-    return LookUp(name, is_reference, state.payment_id or None)
+def _needs_look_up(request: ChargeRequest, result: ChargeResult, look_ups: int) -> bool:
+    if not result.state._ticket:
+        return False
+    if result.outcome is not None:
+        return not request.running.is_ending.is_set()
+    return look_ups < _LOOK_UPS_MAX
+
+
+def _is_check(result: ChargeResult) -> bool:
+    """Whether the ticket only checks a known payment, so that no attempt waits for the answer."""
+    waits = result.state.reason in (ChargeReason.NOT_BEFORE, *_OPEN)
+    return result.outcome is not None or not waits
+
+
+@contextmanager
+def _logging_failed_check(result: ChargeResult) -> Iterator[None]:
+    """Keeps the exception of a check from the caller, who must still learn of the payment."""
+    try:
+        yield
+    except Exception as error:
+        if not _is_check(result):
+            raise
+        # Only the class's name, because an exception's text can contain a secret.
+        message = "the check of attempt %s has failed with %s"
+        _log.warning(message, result.state.key, type(error).__name__)
+
+
+def _question(request: ChargeRequest, result: ChargeResult) -> LookUp:
+    begin, state = request.begin, result.state
+    # A check must show that the search works, so it gets no id to fetch the payment by.
+    may_fetch = state.reason is ChargeReason.PENDING and not _is_check(result)
+    return LookUp(
+        state.reference if begin.sends_reference else state.key,
+        begin.sends_reference,
+        (state.payment_id or None) if may_fetch else None,
+        invoice_id=begin.invoice_id,
+        # A node of version 0.8 leaves these two empty.
+        customer_id=state._customer_id or begin.customer_id,
+        currency=state._currency or begin.currency,
+        is_open=state.reason in _OPEN,
+    )
 
 
 def _answer_of(request: ChargeRequest, found: object, key: str) -> dict[str, Any] | None:
     """The answer in an `AnswerLookUpRequest`. `None`: the look-up has returned no answer."""
     asked_minor = request.begin.amount_minor or request.begin.total_minor
     match found:
+        case list():
+            entries = [_entry_of(entry, asked_minor, key) for entry in found]
+            return None if None in entries else {"all": {"found": entries}}
         case NoPayment():
             return {"no_payment": {}}
         case Failed():
@@ -130,15 +214,37 @@ def _answer_of(request: ChargeRequest, found: object, key: str) -> dict[str, Any
             return None if isinstance(outcome, Unknown) else outcome_to_wire(outcome)
         case _:
             drop_later_work(found)
-            # Only the class's name, because a provider's response can contain a secret.
-            message = "the look-up of attempt %s has returned no usable answer, but %s"
-            _log.warning(message, key, type(found).__name__)
+            _log_unusable(key, "{}", found)
             return None
 
 
-def _send(request: ChargeRequest, key: str, ticket: str, answer: dict[str, Any]) -> ChargeState:
-    until = now() + request.timeout
-    response = request.nodes.call("AnswerLookUp", until, key=key, ticket=ticket, **answer)
+def _entry_of(entry: object, asked_minor: int, key: str) -> dict[str, Any] | None:
+    """An entry of a list. `None` spoils the whole list, because it may stand for a payment."""
+    if not isinstance(entry, Found):
+        _log_unusable(key, "a list with {} in place of Found", entry)
+        return None
+    status = entry.status
+    if not isinstance(status, PaymentNews | Reversed):
+        _log_unusable(key, "a Found with the status {}", status)
+        return None
+    if isinstance(status, Charged | Pending):
+        outcome = outcome_of(status, asked_minor)
+        if not isinstance(outcome, Charged | Pending):
+            return None
+        status = outcome
+    customer = "" if entry.customer_id is None else checked_id("customer_id", entry.customer_id)
+    return {"customer_id": customer, **payment_to_wire(status, entry.reference, entry.at)}
+
+
+def _log_unusable(key: str, what: str, value: object) -> None:
+    """Logs only the class's name, because a provider's response can contain a secret."""
+    message = "the look-up of attempt %s has returned no usable answer, but %s"
+    _log.warning(message, key, what.format(type(value).__name__))
+
+
+def _send(request: ChargeRequest, asked: ChargeState, answer: dict[str, Any]) -> ChargeState:
+    fields = {"key": asked.key, "ticket": asked._ticket, **answer}
+    response = request.nodes.call("AnswerLookUp", now() + request.timeout, **fields)
     return state_from_wire(response.state)
 
 

@@ -4,7 +4,7 @@ from dataclasses import KW_ONLY, dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any, Literal
 
-from ._outcomes import Charged, Declined, Pending, checked_amount, wait_ms, wire_text
+from ._outcomes import Charged, Declined, Pending, checked_amount, wait_ms, wire_currency, wire_text
 from ._values import checked_flag, checked_id
 
 _EPOCH = datetime.fromtimestamp(0, UTC)
@@ -56,7 +56,7 @@ class Refunded:
     """`"goodwill"`: you give all of it up. `"overpayment"`: it returns money that is too much, or
     will be once you have lowered the invoice. `None`: it is goodwill if the invoice has one
     payment, and was never overpaid or lowered. Otherwise it returns an overpayment, and a person
-    decides about any rest. In a look-up's answer, the purpose is ignored."""
+    decides about any rest. A look-up can state a purpose only in a list."""
 
     def __post_init__(self) -> None:
         _purpose_to_wire(self.purpose)  # Raises for a wrong one, where the application has made it.
@@ -92,15 +92,21 @@ def news_to_wire(
     day: tuple[datetime, datetime] | None,
 ) -> dict[str, Any]:
     """The fields of a `ReportPaymentRequest`. Raises `TypeError` or `ValueError` for a wrong one."""
+    fields = payment_to_wire(news, reference, at)
+    return {"invoice_id": checked_id("invoice_id", invoice_id), "day": _day_to_wire(day), **fields}
+
+
+def payment_to_wire(
+    news: PaymentNews | Reversed, reference: str | None, at: datetime | None
+) -> dict[str, Any]:
+    """The fields that news and an entry in a look-up's list have in common."""
     status = _status_to_wire(news)
     if not isinstance(reference, str | None):
         raise TypeError(f"reference must be a str: {reference!r}")
     return {
-        "invoice_id": checked_id("invoice_id", invoice_id),
         "payment_id": required_id("payment_id", news.payment_id),
         "reference": wire_text("reference", reference),
         "at_unix_ms": unix_ms(at),
-        "day": _day_to_wire(day),
         **status,
     }
 
@@ -126,12 +132,13 @@ def failure_to_wire(failed: Failed) -> dict[str, object]:
 def _status_to_wire(news: object) -> dict[str, object]:
     match news:
         case Charged(amount_minor=None):
-            return {"succeeded": {}}
+            return {"succeeded": {"currency": wire_currency(news)}}
         case Charged():
             amount = checked_amount("amount_minor", news.amount_minor)
-            return {"succeeded": {"amount_minor": amount}}
+            return {"succeeded": {"amount_minor": amount, "currency": wire_currency(news)}}
         case Pending():
-            return {"pending": {"expected_in_ms": wait_ms("expected_in", news.expected_in)}}
+            expected = wait_ms("expected_in", news.expected_in)
+            return {"pending": {"expected_in_ms": expected, "currency": wire_currency(news)}}
         case Failed():
             return {"failed": failure_to_wire(news)}
         case Returned():

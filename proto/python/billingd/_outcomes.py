@@ -6,13 +6,13 @@ import math
 import numbers
 import time
 from collections.abc import Callable
-from dataclasses import KW_ONLY, dataclass, field
+from dataclasses import KW_ONLY, dataclass, field, replace
 from datetime import datetime, timedelta
 from decimal import Decimal
 from typing import Any, TypeVar
 
 from ._runtime import now
-from ._values import checked_flag, checked_id, checked_seconds
+from ._values import checked_flag, checked_id, checked_seconds, checked_text
 
 _Wire = TypeVar("_Wire")
 
@@ -35,6 +35,8 @@ class Charged:
     _: KW_ONLY
     amount_minor: int | None = None
     """What was taken. `None`: the amount of the permission."""
+    currency: str | None = None
+    """The ISO 4217 code of what was taken. `None`: the currency of the invoice."""
 
 
 @dataclass(frozen=True)
@@ -52,7 +54,8 @@ class Declined:
 
 @dataclass(frozen=True)
 class NotSent:
-    """No request has left this process, and none will. A time-out does not prove that."""
+    """No request has left this process, and none will. A time-out does not prove that. A rate limit
+    counts if the provider documents that it charges nothing."""
 
     detail: str = ""
     """Why. The audit log keeps it."""
@@ -62,8 +65,21 @@ class NotSent:
 
 
 @dataclass(frozen=True)
+class NoAnswer:
+    """Your HTTP library has made this very request, and it is over without a result: a time-out, a
+    broken connection or a status 5xx. It may have charged the customer, and a look-up can tell.
+
+    Never return it after a wait for a thread or a job, because that may still send the request.
+    """
+
+    detail: str = ""
+    """Why. The audit log keeps it."""
+
+
+@dataclass(frozen=True)
 class Unknown:
-    """The request may have charged the customer."""
+    """The request may have charged the customer, or may still leave. If a look-up finds no payment,
+    a person must confirm that the process has stopped."""
 
     detail: str = ""
     """Why. The audit log keeps it."""
@@ -80,17 +96,23 @@ class Pending:
     expected_in: float | timedelta | None = None
     """Seconds until its expected end. A person is asked three days after that, and after 21 days at
     the latest."""
+    currency: str | None = None
+    """The ISO 4217 code of the payment. `None`: the currency of the invoice."""
 
 
 # No outcome checks its fields when it is built, because an exception there would lose a payment.
-Outcome = Charged | Declined | NotSent | Unknown | Pending
+Outcome = Charged | Declined | NotSent | NoAnswer | Unknown | Pending
 
 
 class Permission:
     """The right to send one request to the provider. A `Client` makes it."""
 
+    invoice_id: str
+    """Give it to the provider too, so that your look-up finds all payments of the invoice."""
+    customer_id: str
     amount_minor: int
     """The amount to charge, in the currency's minor unit."""
+    currency: str
     token: int
     """The fencing token of the lease."""
     continued: bool
@@ -98,9 +120,12 @@ class Permission:
 
     def __init__(self, granted: Any, send_until: float) -> None:
         self._key: str = granted.key
-        self._reference: str = getattr(granted, "reference", "")
+        self._reference: str = granted.reference
         self._names_read: set[str] = set()
+        self.invoice_id = granted.invoice_id
+        self.customer_id = granted.customer_id
         self.amount_minor = granted.amount_minor
+        self.currency = granted.currency
         self.token = granted.token
         self.continued = granted.continued
         self._send_until = send_until
@@ -190,6 +215,10 @@ class ChargeState:
     # `ChargeResult` shows these two. The defaults are for a state that an application's test builds.
     _call_again_in: float = field(default=10, repr=False, compare=False)
     _needs_person: bool = field(default=False, repr=False, compare=False)
+    # A state with a ticket asks for a look-up, and has the other two for it.
+    _ticket: str = field(default="", repr=False, compare=False)
+    _customer_id: str = field(default="", repr=False, compare=False)
+    _currency: str = field(default="", repr=False, compare=False)
 
 
 @dataclass(frozen=True)
@@ -235,6 +264,9 @@ def state_from_wire(state: Any) -> ChargeState:
         total_minor=state.total_minor,
         _call_again_in=state.call_again_in_ms / 1000,
         _needs_person=state.needs_person,
+        _ticket=state.look_up_ticket,
+        _customer_id=state.customer_id,
+        _currency=state.currency,
     )
 
 
@@ -255,17 +287,27 @@ def outcome_of(returned: object, asked_minor: int) -> Outcome:
     """
     if not isinstance(returned, Outcome):
         return Unknown(f"the function has returned no outcome, but {type(returned).__name__}")
-    if isinstance(returned, Charged) and returned.amount_minor is not None:
-        if _spells(returned.amount_minor, asked_minor):
-            return Charged(returned.payment_id, amount_minor=asked_minor)
-        try:
-            checked_amount("amount_minor", returned.amount_minor)
-        except (TypeError, ValueError):
-            payment = _or_default(wire_text, "payment_id", returned.payment_id, "")
-            detail = f"the amount of the payment {payment or 'without an id'} is no positive int"
-            _log.warning("%s, so its outcome is unknown", detail)
-            return Unknown(detail)
+    if isinstance(returned, Charged) and _spells(returned.amount_minor, asked_minor):
+        returned = replace(returned, amount_minor=asked_minor)
+    if isinstance(returned, Charged | Pending) and (fault := _fault_of(returned)):
+        payment = _or_default(wire_text, "payment_id", returned.payment_id, "")
+        detail = fault.format(payment or "without an id")
+        _log.warning("%s, so its outcome is unknown", detail)
+        return Unknown(detail)
     return returned
+
+
+def _fault_of(payment: Charged | Pending) -> str | None:
+    """Why the payment's money is in doubt, with a place for its id. A report without the wrong
+    field would count as the right amount in the right currency."""
+    if not isinstance(payment.currency, str | None):
+        return "the currency of the payment {} is no str"
+    if isinstance(payment, Charged) and payment.amount_minor is not None:
+        try:
+            checked_amount("amount_minor", payment.amount_minor)
+        except (TypeError, ValueError):
+            return "the amount of the payment {} is no positive int"
+    return None
 
 
 def _spells(value: object, amount: int) -> bool:
@@ -293,8 +335,8 @@ def outcome_to_wire(outcome: Outcome, failed_payment: object = None) -> dict[str
 
     match outcome:
         case Charged():
-            amount = outcome.amount_minor
-            return {"charged": {"payment_id": text("payment_id"), "amount_minor": amount}}
+            money = {"amount_minor": outcome.amount_minor, "currency": wire_currency(outcome)}
+            return {"charged": {"payment_id": text("payment_id"), **money}}
         case Declined():
             never = _or_default(checked_flag, "never", outcome.never, bool(outcome.never))
             retry = {"retry_in_ms": wait("retry_in"), "never": never}
@@ -302,11 +344,13 @@ def outcome_to_wire(outcome: Outcome, failed_payment: object = None) -> dict[str
             return {"declined": {"code": text("code"), "payment_id": payment_id, **retry}}
         case NotSent():
             return {"not_sent": {"detail": text("detail"), "retry_in_ms": wait("retry_in")}}
+        case NoAnswer():
+            return {"no_answer": {"detail": text("detail")}}
         case Unknown():
             return {"unknown": {"detail": text("detail")}}
         case Pending():
-            expected = {"expected_in_ms": wait("expected_in")}
-            return {"pending": {"payment_id": text("payment_id"), **expected}}
+            rest = {"expected_in_ms": wait("expected_in"), "currency": wire_currency(outcome)}
+            return {"pending": {"payment_id": text("payment_id"), **rest}}
 
 
 def _or_default(
@@ -329,6 +373,12 @@ def wire_text(name: str, value: object) -> str:
         value = str(value)
     text = "" if value is None else checked_id(name, value)
     return text[:_TEXT_LENGTH_MAX].encode(errors="backslashreplace").decode()
+
+
+def wire_currency(payment: Charged | Pending) -> str:
+    """`None` is empty. Some providers, such as Stripe, show the code in lower case."""
+    code = "" if payment.currency is None else checked_text("currency", payment.currency)
+    return wire_text("currency", code).upper()
 
 
 def wait_ms(name: str, wait: object) -> int:

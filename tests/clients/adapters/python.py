@@ -1,5 +1,6 @@
 """The Python client's adapter: see docs/reference/client-suite.md. It cancels as Ctrl-C does."""
 
+import http.client
 import json
 import os
 import queue
@@ -54,12 +55,16 @@ def send(invoice_id: str, permission: billingd.Permission) -> Any:
     try:
         payment = call_provider("/charges", json.dumps(body).encode())
     except urllib.error.HTTPError as error:
+        if error.code >= 500:
+            return billingd.NoAnswer(f"status {error.code}")
         if error.code != 402:
             raise
         refusal = json.load(error)
         if "payment_id" in refusal:
             return billingd.Failed(refusal["payment_id"], refusal["code"], retry_in=1)
         return billingd.Declined(refusal["code"], retry_in=1)
+    except (OSError, http.client.HTTPException) as error:
+        return billingd.NoAnswer(type(error).__name__)
     return status_of(payment["status"], payment["id"])
 
 

@@ -142,12 +142,6 @@ async fn a_run_of_charges_reuses_its_threads() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs Python"]
-async fn a_task_group_changes_no_outcome_and_hides_no_cancellation() -> Result<()> {
-    passes_with_one_node("task_groups.py").await
-}
-
-#[tokio::test]
-#[ignore = "needs Python"]
 async fn a_value_of_another_type_works_or_raises_and_loses_no_payment() -> Result<()> {
     passes_with_one_node("wrong_types.py").await
 }
