@@ -15,6 +15,7 @@ pub mod fuzz;
 #[cfg(feature = "gzip")]
 pub mod gzip;
 pub mod journal;
+pub mod look_up;
 pub mod note;
 mod order;
 pub mod own_charge;

@@ -109,6 +109,9 @@ pub fn doubt_clause(doubt: EntryDoubt, entry: &str) -> Option<String> {
         EntryDoubt::SucceededAgain => {
             "records a success that was reported after a return or a void"
         }
+        EntryDoubt::NotStated => {
+            "was found without a reference of this invoice, and does not state its customer, its currency and the amount due"
+        }
         EntryDoubt::ForeignReference => "has a reference that no charge of this invoice has",
         EntryDoubt::FormerPayer => "was charged for a former customer or currency of the invoice",
         EntryDoubt::OtherReportedSum => "was reported with two different amounts or currencies",
@@ -141,6 +144,7 @@ pub(crate) fn entry_doubt(doubt: Doubt) -> EntryDoubt {
         Doubt::AlsoFailed => EntryDoubt::AlsoFailed,
         Doubt::SucceededAgain => EntryDoubt::SucceededAgain,
         Doubt::ForeignReference => EntryDoubt::ForeignReference,
+        Doubt::NotStated => EntryDoubt::NotStated,
         Doubt::FormerPayer => EntryDoubt::FormerPayer,
         Doubt::OtherReportedSum => EntryDoubt::OtherReportedSum,
         Doubt::MayHaveOtherId => EntryDoubt::MayHaveOtherId,

@@ -14,7 +14,7 @@ use billing_types::{
     InFlightMs, InvoiceId, OutOfBounds, OwnCaller, OwnChargeState, OwnChargeView, OwnLease,
     OwnOutcome, OwnPayment, OwnPending, OwnPermission, OwnRetry, OwnTimes, PaymentStatus,
     ProviderId, Reference, RequestId, RetryInMs, TimeRange, TtlMs, UnrecordedNews, ValidForMs,
-    fit_line,
+    fit_line, rule,
 };
 
 use crate::convert::{
@@ -55,10 +55,16 @@ pub fn begin_command(request: &v1::BeginRequest) -> Result<Command, OutOfBounds>
     )
 }
 
-/// Returns the command of a Finish.
+/// Returns the command of a Finish. `function_ended` proves nothing beside an unknown outcome,
+/// because the clients of version 0.8 guess it.
 pub fn finish_command(request: &v1::FinishRequest) -> Result<Command, OutOfBounds> {
     let finish = Box::new(FinishOwnCharge::try_from(request)?);
-    Ok(if request.function_ended {
+    let has_ended = match (&request.outcome, &finish.outcome) {
+        (Some(Outcome::NoAnswer(_)), _) => true,
+        (_, OwnOutcome::Unknown { .. }) => !rule!(UnknownEndsNoHolder),
+        _ => request.function_ended,
+    };
+    Ok(if has_ended {
         Command::EndOwnFunction(finish)
     } else {
         Command::FinishOwnCharge(finish)
@@ -128,7 +134,10 @@ impl TryFrom<&v1::FinishRequest> for FinishOwnCharge {
         let outcome = match &request.outcome {
             Some(Outcome::Charged(charged)) => OwnOutcome::Charged(payment(charged)?),
             Some(Outcome::Pending(accepted)) => match pending(accepted) {
-                Ok(accepted) => OwnOutcome::Pending(accepted),
+                Ok(pending) => match value_or_none(&accepted.currency, Currency::new)? {
+                    Some(currency) => OwnOutcome::PendingIn(pending, currency),
+                    None => OwnOutcome::Pending(pending),
+                },
                 Err(_) => OwnOutcome::Unknown {
                     detail: detail("a payment is pending, and was reported without a usable id"),
                 },
@@ -143,6 +152,9 @@ impl TryFrom<&v1::FinishRequest> for FinishOwnCharge {
             },
             Some(Outcome::Unknown(unknown)) => OwnOutcome::Unknown {
                 detail: detail(&unknown.detail),
+            },
+            Some(Outcome::NoAnswer(lost)) => OwnOutcome::Unknown {
+                detail: detail(&lost.detail),
             },
             Some(Outcome::NotCharged(found)) => OwnOutcome::NotCharged {
                 stopped_holder: Detail::new(&found.stopped_holder)
@@ -227,6 +239,10 @@ impl From<OwnPermission> for v1::BeginResponse {
             expires_in_ms: permission.expires_in_ms,
             continued: permission.is_continued,
             reference: permission.key.reference(),
+            invoice_id: permission.key.invoice.to_string(),
+            // The node adds those of the request.
+            customer_id: String::new(),
+            currency: String::new(),
         };
         Self {
             answer: Some(Answer::Permission(permission)),
@@ -255,7 +271,7 @@ impl From<OwnChargeState> for v1::ChargeState {
         let message = state.to_string();
         let with = |reason: ChargeReason| Self {
             reason: reason.into(),
-            message,
+            message: message.clone(),
             ..Self::default()
         };
         match state {
@@ -305,6 +321,15 @@ impl From<OwnChargeState> for v1::ChargeState {
             },
             OwnChargeState::LookUp { state, ticket } => Self {
                 look_up_ticket: ticket.to_string(),
+                ..Self::from(*state)
+            },
+            OwnChargeState::Search { state, question } => Self {
+                message,
+                key: question.key.to_string(),
+                reference: question.key.reference(),
+                look_up_ticket: question.ticket.to_string(),
+                customer_id: question.customer.to_string(),
+                currency: question.currency.to_string(),
                 ..Self::from(*state)
             },
             OwnChargeState::Outdated { .. } => with(ChargeReason::Outdated),
@@ -384,6 +409,8 @@ impl From<&OwnChargeView> for v1::OwnCharge {
             running_holders: view.running_holders.clone(),
             holders_ended: view.holders_ended,
             has_look_up: view.has_look_up,
+            look_up_unproven: view.is_look_up_unproven,
+            provider: text_or_empty(view.provider.as_ref()),
             sends_reference: view.sends_reference,
             in_flight_until: view.in_flight_until.map(timestamp),
             attempts: attempts.collect(),
@@ -423,12 +450,13 @@ fn refused_begin(refused: &RefusedBegins) -> v1::RefusedBegin {
         }
         BeginRefusal::Outdated { version, highest } => (Some(Stated::Version(*version)), *highest),
         BeginRefusal::OtherDebt(debt) => (Some(Stated::Debt(stated_debt(debt))), 0),
-        BeginRefusal::Paused => (None, 0),
+        BeginRefusal::Paused | BeginRefusal::LookUpUnanswered => (None, 0),
     };
     v1::RefusedBegin {
         since: Some(timestamp(refused.since)),
         stated,
         highest_version,
+        look_up_unanswered: refused.cause == BeginRefusal::LookUpUnanswered,
     }
 }
 
@@ -500,6 +528,30 @@ mod tests {
     fn a_pending_payment_without_an_id_is_unknown() {
         let outcome = outcome_of(Some(Outcome::Pending(Pending::default())));
         assert!(matches!(outcome, OwnOutcome::Unknown { .. }));
+    }
+
+    #[test]
+    fn only_no_answer_ends_the_holder_of_an_unknown_outcome() {
+        let has_ended = |outcome, function_ended| {
+            let request = v1::FinishRequest {
+                key: "L.1.inv".into(),
+                token: 7,
+                outcome,
+                function_ended,
+            };
+            matches!(finish_command(&request), Ok(Command::EndOwnFunction(_)))
+        };
+        assert!(has_ended(
+            Some(Outcome::NoAnswer(Default::default())),
+            false
+        ));
+        assert!(has_ended(
+            Some(Outcome::Declined(Declined::default())),
+            true
+        ));
+        assert!(!has_ended(Some(Outcome::Unknown(Unknown::default())), true));
+        assert!(!has_ended(Some(Outcome::Pending(Pending::default())), true));
+        assert!(!has_ended(None, true));
     }
 
     #[test]

@@ -1,20 +1,17 @@
-//! Translates the messages of `OwnPaymentService` to and from the types of the ledger.
+//! Translates the messages of `OwnPaymentService` to and from the types of the ledger. `look_up.rs`
+//! has the answer of a look-up.
 
 use billing_types::RefundPurpose;
 use billing_types::limits::{DAY_MS, EVIDENCE_BYTES_MAX, OWN_FAILURE_WAIT_MS};
 use billing_types::{
-    AnswerLookUp, Command, Currency, Evidence, GiveBack, InvoiceId, LookUpAnswer, MoneyBack,
-    OutOfBounds, OwnChargeState, OwnRetry, PaymentFailure, PaymentStatus, ReportNews,
-    ReportPayment, ReportPaymentOfDay, RequestId, ResolveByExport, RetryInMs, TimeRange, WallTime,
-    fit_line,
+    Command, Currency, Evidence, GiveBack, InvoiceId, MoneyBack, OutOfBounds, OwnChargeState,
+    OwnRetry, PaymentFailure, PaymentStatus, ReportNews, ReportPayment, ReportPaymentOfDay,
+    RequestId, ResolveByExport, RetryInMs, TimeRange, WallTime, fit_line,
 };
 
 use crate::convert::{amount_from_wire, value_or_none};
-use crate::own_charge::{
-    decline_code, detail, expected_in_ms, id, key, or_default, payment, pending,
-};
+use crate::own_charge::{decline_code, detail, expected_in_ms, id, key, or_default};
 use crate::v1;
-use crate::v1::answer_look_up_request::Answer;
 use crate::v1::report_payment_request::{Day, Status};
 
 /// The first moment of the year 2000. A lower number is a time in seconds.
@@ -30,13 +27,27 @@ pub fn news_command(request: &v1::ReportPaymentRequest) -> Result<Command, OutOf
         .map(day_around)
         .transpose()?;
     let is_refund = matches!(news.status, PaymentStatus::Refunded(_));
-    Ok(match (refund_purpose(request.purpose, is_refund)?, day) {
-        (None, None) => Command::ReportPayment(Box::new(news)),
-        (None, Some(day)) => {
-            Command::ReportPaymentOfDay(Box::new(ReportPaymentOfDay { news, day }))
-        }
-        (Some(purpose), day) => Command::ReportNews(Box::new(ReportNews { news, day, purpose })),
+    let purpose = refund_purpose(request.purpose, is_refund)?;
+    let pending_currency = pending_currency(request.status.as_ref())?;
+    if purpose.is_some() || pending_currency.is_some() {
+        return Ok(Command::ReportNews(Box::new(ReportNews {
+            news,
+            day,
+            purpose,
+            pending_currency,
+        })));
+    }
+    Ok(match day {
+        None => Command::ReportPayment(Box::new(news)),
+        Some(day) => Command::ReportPaymentOfDay(Box::new(ReportPaymentOfDay { news, day })),
     })
+}
+
+pub(crate) fn pending_currency(status: Option<&Status>) -> Result<Option<Currency>, OutOfBounds> {
+    match status {
+        Some(Status::Pending(pending)) => value_or_none(&pending.currency, Currency::new),
+        _ => Ok(None),
+    }
 }
 
 fn day_around((day, at): (&Day, WallTime)) -> Result<TimeRange, OutOfBounds> {
@@ -66,64 +77,12 @@ pub(crate) fn refund_purpose(
     }
 }
 
-/// Returns the command of a look-up's answer. A return or a refund is true whenever the look-up has
-/// begun, so it is news with the attempt's key.
-pub fn look_up_command(request: &v1::AnswerLookUpRequest) -> Result<Command, OutOfBounds> {
-    let (back, status): (_, fn(_) -> _) = match &request.answer {
-        Some(Answer::Returned(back)) => (back, PaymentStatus::Returned),
-        Some(Answer::Refunded(back)) => (back, PaymentStatus::Refunded),
-        _ => return Ok(Command::AnswerLookUp(Box::new(request.try_into()?))),
-    };
-    Ok(Command::ReportPayment(Box::new(ReportPayment {
-        invoice: key(&request.key)?.invoice,
-        payment: id(&back.payment_id, "payment_id")?,
-        reference: detail(&request.key),
-        at: None,
-        is_checked: false,
-        evidence: None,
-        status: status(money_back(&back.id, back.amount_minor)?),
-    })))
-}
-
 impl TryFrom<&v1::ReportPaymentRequest> for ReportPayment {
     type Error = OutOfBounds;
     fn try_from(request: &v1::ReportPaymentRequest) -> Result<Self, OutOfBounds> {
         let payment = id(&request.payment_id, "payment_id")?;
-        let status = match &request.status {
-            Some(Status::Succeeded(succeeded)) => PaymentStatus::Succeeded {
-                amount: succeeded.amount_minor.map(amount_from_wire).transpose()?,
-                currency: value_or_none(&succeeded.currency, Currency::new)?,
-            },
-            Some(Status::Pending(pending)) => PaymentStatus::Pending {
-                expected_in_ms: expected_in_ms(pending.expected_in_ms),
-            },
-            Some(Status::Failed(failed)) => {
-                PaymentStatus::Failed(failure(&failed.code, failed.retry_in_ms, failed.never)?)
-            }
-            Some(Status::Returned(back)) => {
-                PaymentStatus::Returned(money_back(&back.id, back.amount_minor)?)
-            }
-            Some(Status::Refunded(back)) => {
-                PaymentStatus::Refunded(money_back(&back.id, back.amount_minor)?)
-            }
-            Some(Status::Reversed(reversed)) => PaymentStatus::Reversed(id(&reversed.id, "id")?),
-            None => {
-                let bound = "succeeded, pending, failed, returned, refunded or reversed";
-                return Err(OutOfBounds::new("status", bound));
-            }
-        };
-        let at = match (wall_time(request.at_unix_ms, "at_unix_ms"), &status) {
-            (Ok(at), _) => Some(at),
-            _ if request.at_unix_ms == 0 => None,
-            // No look-up would bring this news again, so a wrong date must not lose it.
-            (
-                Err(_),
-                PaymentStatus::Returned(_)
-                | PaymentStatus::Refunded(_)
-                | PaymentStatus::Reversed(_),
-            ) => None,
-            (Err(refused), _) => return Err(refused),
-        };
+        let status = status_of(request.status.as_ref())?;
+        let at = date_of(request.at_unix_ms, &status)?;
         Ok(Self {
             invoice: InvoiceId::new(&request.invoice_id)?,
             payment,
@@ -136,6 +95,48 @@ impl TryFrom<&v1::ReportPaymentRequest> for ReportPayment {
     }
 }
 
+pub(crate) fn status_of(status: Option<&Status>) -> Result<PaymentStatus, OutOfBounds> {
+    Ok(match status {
+        Some(Status::Succeeded(succeeded)) => PaymentStatus::Succeeded {
+            amount: succeeded.amount_minor.map(amount_from_wire).transpose()?,
+            currency: value_or_none(&succeeded.currency, Currency::new)?,
+        },
+        Some(Status::Pending(pending)) => PaymentStatus::Pending {
+            expected_in_ms: expected_in_ms(pending.expected_in_ms),
+        },
+        Some(Status::Failed(failed)) => {
+            PaymentStatus::Failed(failure(&failed.code, failed.retry_in_ms, failed.never)?)
+        }
+        Some(Status::Returned(back)) => {
+            PaymentStatus::Returned(money_back(&back.id, back.amount_minor)?)
+        }
+        Some(Status::Refunded(back)) => {
+            PaymentStatus::Refunded(money_back(&back.id, back.amount_minor)?)
+        }
+        Some(Status::Reversed(reversed)) => PaymentStatus::Reversed(id(&reversed.id, "id")?),
+        None => {
+            let bound = "succeeded, pending, failed, returned, refunded or reversed";
+            return Err(OutOfBounds::new("status", bound));
+        }
+    })
+}
+
+pub(crate) fn date_of(
+    unix_ms: i64,
+    status: &PaymentStatus,
+) -> Result<Option<WallTime>, OutOfBounds> {
+    Ok(match (wall_time(unix_ms, "at_unix_ms"), status) {
+        (Ok(at), _) => Some(at),
+        _ if unix_ms == 0 => None,
+        // No look-up would bring this news again, so a wrong date must not lose it.
+        (
+            Err(_),
+            PaymentStatus::Returned(_) | PaymentStatus::Refunded(_) | PaymentStatus::Reversed(_),
+        ) => None,
+        (Err(refused), _) => return Err(refused),
+    })
+}
+
 pub(crate) fn wall_time(unix_ms: i64, field: &'static str) -> Result<WallTime, OutOfBounds> {
     if unix_ms < UNIX_MS_MIN {
         let bound = "a Unix time in milliseconds, from the year 2000 on";
@@ -144,7 +145,11 @@ pub(crate) fn wall_time(unix_ms: i64, field: &'static str) -> Result<WallTime, O
     Ok(WallTime(unix_ms.unsigned_abs()))
 }
 
-fn failure(code: &str, retry_in_ms: u64, never: bool) -> Result<PaymentFailure, OutOfBounds> {
+pub(crate) fn failure(
+    code: &str,
+    retry_in_ms: u64,
+    never: bool,
+) -> Result<PaymentFailure, OutOfBounds> {
     let retry = if never {
         OwnRetry::Never
     } else {
@@ -159,40 +164,11 @@ fn failure(code: &str, retry_in_ms: u64, never: bool) -> Result<PaymentFailure, 
     })
 }
 
-fn money_back(back_id: &str, amount_minor: i64) -> Result<MoneyBack, OutOfBounds> {
+pub(crate) fn money_back(back_id: &str, amount_minor: i64) -> Result<MoneyBack, OutOfBounds> {
     Ok(MoneyBack {
         id: id(back_id, "id")?,
         amount: amount_from_wire(amount_minor)?,
     })
-}
-
-impl TryFrom<&v1::AnswerLookUpRequest> for AnswerLookUp {
-    type Error = OutOfBounds;
-    fn try_from(request: &v1::AnswerLookUpRequest) -> Result<Self, OutOfBounds> {
-        let answer = match &request.answer {
-            Some(Answer::Charged(charged)) => LookUpAnswer::Charged(payment(charged)?),
-            Some(Answer::Pending(found)) => LookUpAnswer::Pending(pending(found)?),
-            Some(Answer::Failed(failed)) => match id(&failed.payment_id, "payment_id") {
-                Ok(payment) => LookUpAnswer::Failed {
-                    payment,
-                    failure: failure(&failed.code, failed.retry_in_ms, failed.never)?,
-                },
-                // It does not name the pending payment.
-                Err(_) => LookUpAnswer::NoPayment,
-            },
-            Some(Answer::NoPayment(_)) => LookUpAnswer::NoPayment,
-            // `look_up_command` takes these two.
-            Some(Answer::Returned(_) | Answer::Refunded(_)) | None => {
-                let bound = "charged, pending, failed, returned, refunded or no_payment";
-                return Err(OutOfBounds::new("answer", bound));
-            }
-        };
-        Ok(Self {
-            key: key(&request.key)?,
-            ticket: request.ticket.parse()?,
-            answer,
-        })
-    }
 }
 
 impl TryFrom<&v1::GiveBackRequest> for GiveBack {

@@ -611,6 +611,7 @@ fn doubt_that_matters(
         | Doubt::AlsoFailed
         | Doubt::SucceededAgain
         | Doubt::ForeignReference
+        | Doubt::NotStated
         | Doubt::FormerPayer
         | Doubt::OtherReportedSum
         | Doubt::MayHaveOtherId => (!is_listed).then_some(Question::Contradicted),

@@ -2,7 +2,7 @@
 
 use crate::release::{
     BALANCES, DEBTS, EVENTS, FAILED_IDS, JOURNAL, LATER_NEWS, NEXT_CALLS, ONE_SUM, OUTAGES,
-    OWN_PAYMENTS, PLAIN_SUM, TOTALS, UNNAMED_PAYMENTS,
+    OWN_PAYMENTS, PLAIN_SUM, PROVEN_LOOK_UPS, TOTALS, UNNAMED_PAYMENTS,
 };
 
 /// A step that a later release has added to a rule. The ledger skips it while it replays the log of an
@@ -74,6 +74,9 @@ pub enum Addition {
     OwnPayments,
     /// A refund never changes what an own invoice is owed, and a lower total first lowers what is due.
     PlainSum,
+    /// A look-up comes before each permission, must prove itself, and checks each payment. An own
+    /// attempt stores its provider.
+    ProvenLookUps,
     /// A refused Begin counts as a call, and an invoice whose calls stay refused needs a person.
     RefusedBegins,
     /// The quick correction of a slip counts on the slip's date.
@@ -108,6 +111,7 @@ impl Addition {
             Self::OneSum => ONE_SUM,
             Self::EarlyFailuresYield | Self::EarlyReturns | Self::OnePath => PLAIN_SUM,
             Self::OtherPayersRefused | Self::PlainSum | Self::EqualPaymentsAsk => PLAIN_SUM,
+            Self::ProvenLookUps => PROVEN_LOOK_UPS,
             Self::RefusedBegins => OUTAGES,
             Self::GuessedAmounts | Self::UnnamedPayments => UNNAMED_PAYMENTS,
         }

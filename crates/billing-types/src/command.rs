@@ -44,9 +44,9 @@ pub use own_charge::{
 };
 pub use own_invoice::{ChangeOwnInvoice, OwnChange, OwnEntry};
 pub use own_payment::{
-    AnswerLookUp, EntryAnswer, GiveBack, LookUpAnswer, MoneyBack, NoteCrossedNews, PaymentFailure,
-    PaymentStatus, QuestionPayment, RefundPurpose, ReportNews, ReportPayment, ReportPaymentOfDay,
-    ResolveByExport,
+    AnswerLookUp, AnswerSearch, EntryAnswer, Found, GiveBack, LookUpAnswer, MoneyBack,
+    NoteCrossedNews, PaymentFailure, PaymentStatus, QuestionPayment, RefundPurpose, ReportNews,
+    ReportPayment, ReportPaymentOfDay, ResolveByExport, SearchAnswer,
 };
 pub use replacement::RestoredCluster;
 pub use rows::{ReportReading, ReportReadingWithLines, ReportRise, ReportVoidRow};
@@ -178,6 +178,7 @@ pub enum Command {
     IfUnchanged(Box<IfUnchanged>),
     ReportNews(Box<ReportNews>),
     NoteCrossedNews(Box<NoteCrossedNews>),
+    AnswerSearch(Box<AnswerSearch>),
 }
 
 /// The command of a form. The ledger refuses it if the invoice has another version than the form

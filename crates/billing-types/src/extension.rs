@@ -20,15 +20,17 @@ use crate::books::{Books, PaymentLine};
 use crate::collection::{Deferral, PersonReason, TriedMethods, Unpaid, UnpaidCause, WorkerGroup};
 use crate::command::finding::OpenFinding;
 use crate::command::{RefundPurpose, RestoredCluster};
+use crate::currency::Currency;
 use crate::debt::{Awaited, FormerPayer, RegisteredSource, Sharing, Stated, StopReason};
 use crate::decode_error::DecodeError;
 use crate::entry::Row;
 use crate::ids::{
-    AmountMinor, ClusterTime, Detail, FencingToken, InvoiceId, ObjectId, Reference, RetryInMs,
-    SourceId, WallTime,
+    AmountMinor, ClusterTime, Detail, FencingToken, InvoiceId, ObjectId, ProviderId, Reference,
+    RetryInMs, SourceId, WallTime,
 };
 use crate::journal::Fact;
 use crate::legacy_entry::{Decision, Entry, KeptPayment};
+use crate::look_up::{AnsweredTicket, LookUpProof, LostEntries};
 use crate::order::{
     BeforeCustomer, EarlyAttempts, Order, RecentDeclines, Repeats, SuspendedSchedule,
 };
@@ -221,6 +223,10 @@ extension! {
         early_return_at: WallTime = 66, since 9;
         /// The invoice was paid when it refused another payer, and no person has checked that.
         other_payer_refused: () = 67, since 9;
+        /// Set from a look-up's "no payment" until the next permission or ticket.
+        answered_ticket: Box<AnsweredTicket> = 68, since 9;
+        /// The payments that were reported as pending in another currency than the invoice's.
+        pending_currencies: Vec<(Reference, Currency)> = 69, since 9;
     }
 }
 
@@ -258,6 +264,10 @@ extension! {
         began_at: WallTime = 14, since 7;
         /// The invoice has got another customer or currency since this own attempt has ended.
         has_former_payer: () = 15, since 7;
+        /// The provider of an own attempt. None inside: its caller names none.
+        provider: Option<ProviderId> = 16, since 9;
+        /// A look-up has checked the attempt's payment.
+        was_checked: () = 17, since 9;
     }
 }
 
@@ -290,6 +300,10 @@ extension! {
         sources_with_payments: Vec<SourceId> = 12, since 7;
         /// When an application has last called Begin, even if the ledger gave it no permission.
         last_begin_at: WallTime = 20, since 8;
+        /// The providers whose look-up has found or missed a payment, the oldest first.
+        look_up_proofs: Vec<LookUpProof> = 21, since 9;
+        /// Set until a person has answered about that invoice.
+        lost_entries: Box<LostEntries> = 22, since 9;
     }
 }
 

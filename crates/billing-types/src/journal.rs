@@ -280,6 +280,9 @@ pub enum Doubt {
     OfStruckPayment,
     /// A person has typed the return or the refund, and the provider shows one that may be the same.
     MayRepeatNews,
+    /// A look-up has found it without a reference of the invoice, and it does not state the
+    /// invoice's customer, its currency and the amount due.
+    NotStated,
 }
 
 impl Doubt {

@@ -22,6 +22,7 @@ pub mod journal;
 pub mod journal_view;
 pub mod legacy_entry;
 pub mod limits;
+pub mod look_up;
 mod look_up_ticket;
 pub mod lost_change;
 pub mod money;
@@ -68,6 +69,8 @@ pub use journal::{DisputeStage, Doubt, EntryDate, Fact, FactKind, OpenDispute, O
 pub use journal_view::{
     AcceptedAmount, ActionKind, JournalView, Movement, RuleChange, UndoWarning, UndoableAction,
 };
+pub use look_up::{LookUpProof, LostEntries, SearchQuestion};
+pub use look_up_ticket::SearchTicket;
 pub use lost_change::{LostChange, LostChangeKind};
 pub use money::Money;
 pub use order::OrderView;

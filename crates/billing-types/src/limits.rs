@@ -72,6 +72,16 @@ pub const OWN_FAILURE_WAIT_MS: u64 = DAY_MS;
 pub const PENDING_OVERDUE_MS: u64 = 3 * DAY_MS;
 /// Attempts in a row that a look-up may end without a payment. A person must then search.
 pub const LOST_ATTEMPTS_MAX: u32 = 3;
+/// For this long after its ticket, the answer of a look-up can stand before a permission.
+pub const LOOK_UP_FRESH_MS: u64 = 300_000;
+/// The payments, returns, refunds and reversals in one answer of a look-up.
+pub const FOUND_MAX: usize = 200;
+/// The check of a payment lapses if no caller has made it in this time.
+pub const CHECK_AWAITED_MS: u64 = 7 * DAY_MS;
+/// The providers whose look-up the ledger follows. A further one replaces the oldest without a miss.
+pub const LOOK_UP_PROOFS_MAX: usize = 256;
+/// The missed payments that the ledger keeps for one provider.
+pub const MISSED_PAYMENTS_MAX: usize = 16;
 /// The retries that an application may ask for on one invoice. The ledger must remember each.
 pub const OWN_RETRIES_MAX: usize = 64;
 /// Payments that an invoice tracks beside its journal. The oldest failure is forgotten.

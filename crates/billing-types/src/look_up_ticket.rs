@@ -1,4 +1,4 @@
-//! The ticket with which Begin asks for a look-up, and its form as text.
+//! The tickets with which the ledger asks for a look-up, and their form as text.
 
 use std::fmt;
 
@@ -29,6 +29,34 @@ impl std::str::FromStr for LookUpTicket {
             Some(Self {
                 asked_at: ClusterTime(number(asked_at)?),
                 state: number(state)?,
+            })
+        });
+        ticket.ok_or_else(|| OutOfBounds::new("ticket", "one that Begin has returned"))
+    }
+}
+
+/// The ticket from release 9 on. It also says who was asked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SearchTicket {
+    pub ticket: LookUpTicket,
+    /// A digest of the caller's provider, and of whether it sends the reference. 0: the caller has
+    /// got the payment's id, and need not search.
+    pub search: u64,
+}
+
+impl fmt::Display for SearchTicket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{:x}", self.ticket, self.search)
+    }
+}
+
+impl std::str::FromStr for SearchTicket {
+    type Err = OutOfBounds;
+    fn from_str(text: &str) -> Result<Self, OutOfBounds> {
+        let ticket = text.split_once('.').and_then(|(ticket, search)| {
+            Some(Self {
+                ticket: ticket.parse().ok()?,
+                search: u64::from_str_radix(search, 16).ok()?,
             })
         });
         ticket.ok_or_else(|| OutOfBounds::new("ticket", "one that Begin has returned"))

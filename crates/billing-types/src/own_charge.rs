@@ -12,6 +12,7 @@ use crate::ids::{
 };
 use crate::journal::Doubt;
 use crate::limits::OUTAGE_AFTER_UNKNOWN;
+use crate::look_up::SearchQuestion;
 pub use crate::look_up_ticket::LookUpTicket;
 use crate::own_payment::{CrossedNews, ReturnDates, UnrecordedNews};
 use crate::own_sum::OwnSum;
@@ -134,7 +135,8 @@ pub enum OwnChargeState {
         key: Option<IdempotencyKey>,
         payment: Reference,
     },
-    /// The caller is to look up the attempt of this state, which is unknown or pending.
+    /// Until release 8: the caller is to look up the attempt of this state, which is unknown or
+    /// pending.
     LookUp {
         state: Box<OwnChargeState>,
         ticket: LookUpTicket,
@@ -167,6 +169,11 @@ pub enum OwnChargeState {
     Withheld {
         provider: ProviderId,
         wait_ms: u64,
+    },
+    /// The caller is to run its look-up.
+    Search {
+        state: Box<OwnChargeState>,
+        question: Box<SearchQuestion>,
     },
 }
 
@@ -208,7 +215,11 @@ impl fmt::Display for OwnChargeState {
                 key.iter()
                     .try_for_each(|key| write!(f, " under the key {key}"))
             }
+            Self::Search { state, .. } if matches!(**state, Self::NotBefore { .. }) => {
+                f.write_str("the next attempt may begin once your look-up has answered")
+            }
             Self::LookUp { state, .. }
+            | Self::Search { state, .. }
             | Self::WithTotal { state, .. }
             | Self::WithNextCall { state, .. } => state.fmt(f),
             Self::Outdated { version } => write!(
@@ -242,6 +253,8 @@ pub enum BeginRefusal {
     OtherDebt(OwnDebt),
     /// By an outage of its provider, by an operator, or because the nodes' clocks differ.
     Paused,
+    /// It was asked for a look-up, and no answer has come.
+    LookUpUnanswered,
 }
 
 /// What clients see of an invoice that its application charges itself.
@@ -260,6 +273,10 @@ pub struct OwnChargeView {
     /// Each holder of the unresolved attempt has reported that its function has ended.
     pub holders_ended: bool,
     pub has_look_up: bool,
+    /// The unresolved attempt has a look-up, whose "no payment" does not count yet.
+    pub is_look_up_unproven: bool,
+    /// The provider of the unresolved or else the newest attempt, if its caller has named one.
+    pub provider: Option<ProviderId>,
     pub sends_reference: bool,
     /// The latest end of the unresolved attempt's time in flight.
     pub in_flight_until: Option<WallTime>,
@@ -298,6 +315,8 @@ impl OwnChargeView {
             running_holders: String::new(),
             holders_ended: false,
             has_look_up: false,
+            is_look_up_unproven: false,
+            provider: None,
             sends_reference: false,
             in_flight_until: None,
             attempts: Vec::new(),

@@ -172,6 +172,29 @@ mod switch {
         LongerTimeInFlightHolds,
         /// The third attempt in a row that a look-up ends is the last.
         LostAttemptsAreLimited,
+        /// A caller with a look-up gets a permission only after a fresh answer.
+        LookUpComesFirst,
+        /// The key of a request that was reported as not sent is looked up before the next one.
+        UnsentKeyIsAskedAbout,
+        /// A reference that the provider knows is never issued, and the next one is looked up.
+        KnownReferenceIsUsedUp,
+        /// An answer is fresh only under the leader that has asked for it.
+        AnswerIsOfOneLeader,
+        /// "No payment" counts only from a look-up that has found a payment.
+        LookUpNeedsProof,
+        /// Only a caller that names an attempt's provider continues it, or ends it by "no payment".
+        CallerNamesProvider,
+        /// A look-up checks each new payment once.
+        PaymentIsChecked,
+        /// A check that misses its payment withdraws the proof.
+        MissWithdrawsProof,
+        /// A payment that a look-up finds without a reference is a question, unless it states the
+        /// customer, the currency and the amount due.
+        OtherPaymentMustBeStated,
+        /// An unknown outcome never says that its request is over.
+        UnknownEndsNoHolder,
+        /// A holder that has reported its end leaves room for another one.
+        EndedHolderLeavesRoom,
         /// A Begin that was refused or given back gets no permission later.
         RefusalUsesUpRequest,
         /// A holder that has reported the end of its function needs no confirmation by a person.

@@ -69,6 +69,7 @@ impl PaymentNews {
     /// The provider has accepted the payment or presents it again, and has not decided yet.
     pub fn pending(invoice_id: &str, payment_id: &str, expected_in: Option<Duration>) -> Self {
         let pending = Pending {
+            currency: String::new(),
             expected_in_ms: wait_ms(expected_in),
         };
         Self::new(invoice_id, payment_id, Status::Pending(pending))

@@ -448,6 +448,7 @@ pub(super) fn charged_to_wire(payment_id: &str, amount_minor: Option<i64>) -> Ch
 
 pub(super) fn pending_to_wire(payment_id: &str, expected_in: Option<Duration>) -> Pending {
     Pending {
+        currency: String::new(),
         payment_id: payment_id.to_owned(),
         expected_in_ms: wait_ms(expected_in),
     }

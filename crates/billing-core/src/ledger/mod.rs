@@ -138,6 +138,7 @@ impl Ledger {
     pub fn apply(&mut self, stamp: Stamp, batch: &[(Actor, Command)]) -> Applied {
         let time_before = self.cx.scalars.now;
         self.cx.scalars.applies += 1;
+        self.cx.leader_since = stamp.base;
         self.cx.scalars.wall = stamp.wall;
         self.cx.scalars.wall_jumped_ms = stamp.wall_jumped_ms;
         let mut results: Vec<Option<Result<Reply, Rejection>>> = vec![None; batch.len()];

@@ -39,7 +39,7 @@ impl Outcome {
     pub(super) fn of(outcome: &OwnOutcome) -> Option<Self> {
         match outcome {
             OwnOutcome::Charged(_) => Some(Self::Charged),
-            OwnOutcome::Pending(_) => Some(Self::Pending),
+            OwnOutcome::Pending(_) | OwnOutcome::PendingIn(..) => Some(Self::Pending),
             OwnOutcome::Declined { .. } | OwnOutcome::Failed { .. } => Some(Self::Declined),
             OwnOutcome::NotSent { .. } => Some(Self::NotSent),
             OwnOutcome::Unknown { .. } => Some(Self::Unknown),
@@ -83,7 +83,9 @@ pub(super) fn refusal_name(state: &OwnChargeState) -> &'static str {
         OwnChargeState::Pending { .. } => "pending",
         OwnChargeState::Outdated { .. } => "outdated",
         OwnChargeState::OtherDebt { .. } => "other_debt",
+        OwnChargeState::Search { state, .. } if refusal_name(state) == "not_before" => "look_up",
         OwnChargeState::LookUp { state, .. }
+        | OwnChargeState::Search { state, .. }
         | OwnChargeState::WithTotal { state, .. }
         | OwnChargeState::WithNextCall { state, .. } => refusal_name(state),
     }

@@ -109,7 +109,8 @@ impl Node {
     ) -> Result<Reply, Rejection> {
         self.send(match purpose {
             None => Command::ReportPayment(Box::new(news)),
-            Some(purpose) => Command::ReportNews(Box::new(ReportNews {
+            purpose @ Some(_) => Command::ReportNews(Box::new(ReportNews {
+                pending_currency: None,
                 news,
                 day: None,
                 purpose,

@@ -2,7 +2,7 @@
 
 use billing_types::collection::UnpaidCause;
 use billing_types::extension::AttemptExtension;
-use billing_types::{AmountMinor, RetryInMs, WallTime};
+use billing_types::{AmountMinor, ProviderId, RetryInMs, WallTime};
 
 /// Lends the host its fields of an [`AttemptExtension`], which describes each of them.
 /// Only the methods of [`crate::Slot`] change the other fields.
@@ -20,6 +20,8 @@ pub struct HostFields<'a> {
     pub was_looked_up: &'a mut Option<()>,
     pub began_at: &'a mut Option<WallTime>,
     pub has_former_payer: &'a mut Option<()>,
+    pub provider: &'a mut Option<Option<ProviderId>>,
+    pub was_checked: &'a mut Option<()>,
 }
 
 impl<'a> HostFields<'a> {
@@ -36,6 +38,8 @@ impl<'a> HostFields<'a> {
             was_looked_up: &mut extension.was_looked_up,
             began_at: &mut extension.began_at,
             has_former_payer: &mut extension.has_former_payer,
+            provider: &mut extension.provider,
+            was_checked: &mut extension.was_checked,
         }
     }
 }

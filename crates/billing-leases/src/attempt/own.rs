@@ -4,7 +4,7 @@
 use billing_types::limits::{OWN_HOLDERS_MAX, STALLED_AFTER_MS};
 use billing_types::own_charge::OwnAttempt;
 use billing_types::{
-    AttemptState, ClusterTime, FencingToken, OwnCaller, RequestId, WallTime, rule,
+    AttemptState, ClusterTime, FencingToken, OwnCaller, ProviderId, RequestId, WallTime, rule,
 };
 
 use super::Attempt;
@@ -47,6 +47,12 @@ impl Attempt {
     /// it.
     pub fn has_setting_of(&self, caller: OwnCaller) -> bool {
         self.sends_reference() == caller.sends_reference || !rule!(SameSettingContinues)
+    }
+
+    /// Whether the attempt is known to have gone to another provider than this one.
+    pub fn is_at_other_provider(&self, provider: Option<&ProviderId>) -> bool {
+        let stored = self.extension.provider.as_ref();
+        stored.is_some_and(|stored| stored.as_ref() != provider) && rule!(CallerNamesProvider)
     }
 
     /// Returns when this own attempt needs a person unless a lease stands: as soon as no holder can

@@ -3,7 +3,9 @@
 
 use billing_types::limits::OWN_HOLDERS_MAX;
 use billing_types::own_charge::{OwnAttempt, PaymentAlias, RunningHolder};
-use billing_types::{AttemptNumber, AttemptState, ClusterTime, FencingToken, RequestId, WallTime};
+use billing_types::{
+    AttemptNumber, AttemptState, ClusterTime, FencingToken, HolderId, RequestId, WallTime,
+};
 
 use super::Slot;
 use crate::attempt::Proof;
@@ -87,6 +89,21 @@ impl Slot {
             running.shrink_to_fit();
             if attempt.is_unresolved() {
                 self.note_holder_ran_until(now);
+            }
+        }
+    }
+
+    /// Forgets the oldest name whose holders have all ended, if the attempt has no room for a further
+    /// name. No person needs to stop that process.
+    pub fn make_room_for_holder(&mut self, number: AttemptNumber) {
+        if let Some(attempt) = self.attempt_mut(number)
+            && let Some(running) = &attempt.extension.running_holders
+            && let Some(own) = &mut attempt.extension.own
+            && own.holders.len() >= OWN_HOLDERS_MAX
+        {
+            let has_ended = |name: &HolderId| running.iter().all(|holder| holder.name != *name);
+            if let Some(oldest) = own.holders.iter().position(has_ended) {
+                own.holders.remove(oldest);
             }
         }
     }

@@ -69,7 +69,8 @@ pub struct BeginRequest {
     /// You give the provider the permission's `reference`, and not its `key`. Only a caller with the
     /// same setting continues the attempt or looks it up.
     sends_reference: Option<bool>,
-    /// You look a payment up when a refusal has a `look_up_ticket`.
+    /// You ask your provider whenever a state has a `look_up_ticket`, which it has before each
+    /// permission.
     has_look_up: Option<bool>,
     /// A number that you raise with each change of the invoice. A higher one corrects the total, and
     /// also the customer and the currency while no money is recorded. A lower one gets no
@@ -77,7 +78,8 @@ pub struct BeginRequest {
     #[schema(minimum = 0)]
     version: Option<i64>,
     /// Your name for the payment provider. During its outage, the state is then `paused`, with a
-    /// `wait_ms`. Default: no outage is noticed.
+    /// `wait_ms`. Only a caller with the same name continues an attempt, or ends it by `no_payment`.
+    /// Default: no outage is noticed.
     #[schema(min_length = 1, max_length = 64, example = "mollie")]
     provider: Option<String>,
 }
@@ -102,6 +104,12 @@ pub struct Permission {
     /// 20 capital letters and digits, derived from the key. With `sends_reference`, send it in place
     /// of the key.
     reference: String,
+    /// The invoice. Give its id to the provider too, so that your look-up finds all its payments.
+    invoice_id: String,
+    /// The customer to charge.
+    customer_id: String,
+    /// The ISO 4217 code of the amount.
+    currency: String,
 }
 
 /// Reports the outcome of an attempt. Fields of another outcome are ignored. Texts may have any
@@ -116,8 +124,8 @@ pub struct FinishRequest {
     token: Option<Value>,
     #[schema(inline)]
     outcome: Option<Outcome>,
-    /// The code that has got the permission has ended, and no thread or process of it can still
-    /// send. Without it, only a person can end an unknown attempt that has no payment.
+    /// The code that has got the permission has returned this outcome, and sends nothing more. It
+    /// proves nothing beside `unknown`, and `no_answer` implies it.
     function_ended: Option<bool>,
     /// With `charged`, `pending` and `declined`: the provider's id of the payment. Without it,
     /// `charged` gets one derived from the key, and `pending` counts as `unknown`.
@@ -127,7 +135,7 @@ pub struct FinishRequest {
     #[schema(minimum = 1)]
     #[serde(default, deserialize_with = "numbers::whole")]
     amount_minor: Option<i64>,
-    /// With `charged`: an ISO 4217 code. Default: the currency of the invoice.
+    /// With `charged` and `pending`: an ISO 4217 code. Default: the currency of the invoice.
     currency: Option<String>,
     /// With `pending`: the time until the payment's expected end. A person is asked three days
     /// after that, and after 21 days at the latest.
@@ -142,8 +150,8 @@ pub struct FinishRequest {
     retry_in_ms: Option<f64>,
     /// With `declined`: no further attempt follows, and the invoice needs a person.
     never: Option<bool>,
-    /// With `not_sent` and `unknown`: why. The audit log keeps it, so send no personal data and no
-    /// secret.
+    /// With `not_sent`, `no_answer` and `unknown`: why. The audit log keeps it, so send no personal
+    /// data and no secret.
     #[schema(value_type = Option<String>)]
     detail: Option<Value>,
     /// Required with `not_charged`: the `holder` of the state `outcome_unknown`. It confirms that
@@ -157,8 +165,10 @@ pub struct FinishRequest {
 
 /// `declined`: the provider has answered that it has not charged. `not_sent`: no request has left
 /// your process. `not_charged`: a look-up has found no payment, after the state `outcome_unknown`
-/// had come with a `wait_ms` of 0. `unknown`, the default: a time-out, a lost connection, a server
-/// error, an exception. `pending`: the provider has accepted the payment, and decides later.
+/// had come with a `wait_ms` of 0. `no_answer`: your HTTP library has made this very request, and it
+/// is over without a result, such as a time-out, a broken connection or a status 5xx. `unknown`, the
+/// default: anything else, so the request may still leave. `pending`: the provider has accepted the
+/// payment, and decides later.
 #[derive(Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 enum Outcome {
@@ -168,6 +178,7 @@ enum Outcome {
     Unknown,
     NotCharged,
     Pending,
+    NoAnswer,
 }
 
 /// The report is recorded.
@@ -304,6 +315,7 @@ impl TryFrom<FinishRequest> for v1::FinishRequest {
                 let pending = Pending {
                     payment_id: payment_id(request.payment_id),
                     expected_in_ms: wait_ms(request.expected_in_ms),
+                    currency: request.currency.unwrap_or_default(),
                 };
                 finish_request::Outcome::Pending(pending)
             }
@@ -328,6 +340,12 @@ impl TryFrom<FinishRequest> for v1::FinishRequest {
                     detail: text(request.detail),
                 };
                 finish_request::Outcome::Unknown(unknown)
+            }
+            Outcome::NoAnswer => {
+                let lost = finish_request::NoAnswer {
+                    detail: text(request.detail),
+                };
+                finish_request::Outcome::NoAnswer(lost)
             }
             Outcome::NotCharged => {
                 let found = NotCharged {
@@ -365,6 +383,9 @@ impl From<v1::Permission> for Permission {
             expires_in_ms: permission.expires_in_ms,
             continued: permission.continued,
             reference: permission.reference,
+            invoice_id: permission.invoice_id,
+            customer_id: permission.customer_id,
+            currency: permission.currency,
         }
     }
 }

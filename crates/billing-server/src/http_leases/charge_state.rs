@@ -24,7 +24,8 @@ pub struct ChargeState {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     holder: Option<String>,
-    /// With `outcome_unknown` and `pending`: the key of the attempt, if one is known.
+    /// With `outcome_unknown` and `pending`: the key of the attempt, if one is known. With a
+    /// `look_up_ticket`: the key to look up.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     key: Option<String>,
@@ -40,8 +41,11 @@ pub struct ChargeState {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     reference: Option<String>,
-    /// Only from a `begin` with `has_look_up`: look the attempt up now, and pass this text to
-    /// `answer-look-up`.
+    /// Only after a `begin` with `has_look_up`: ask your provider now, and pass this text to
+    /// `answer-look-up`. An attempt is open if the reason is `outcome_unknown` or `pending`. With
+    /// `not_before`, the next permission waits for your answer. With any other reason, and in the
+    /// answer to `finish`, billingd checks a payment that it knows: search for it, and do not fetch
+    /// it by `payment_id`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     look_up_ticket: Option<String>,
@@ -57,6 +61,14 @@ pub struct ChargeState {
     call_again_in_ms: Option<u64>,
     /// billingd lists the invoice for a person. That can be so with any reason.
     needs_person: bool,
+    /// With a `look_up_ticket`: the recorded customer, whose payments you are to search.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    customer_id: Option<String>,
+    /// With a `look_up_ticket`: the recorded currency.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    currency: Option<String>,
 }
 
 impl From<v1::ChargeState> for ChargeState {
@@ -81,6 +93,8 @@ impl From<v1::ChargeState> for ChargeState {
             total_minor: (state.total_minor > 0).then_some(state.total_minor),
             call_again_in_ms: (state.call_again_in_ms > 0).then_some(state.call_again_in_ms),
             needs_person: state.needs_person || reason == ChargeReason::NeedsPerson,
+            customer_id: if_set(state.customer_id),
+            currency: if_set(state.currency),
         }
     }
 }

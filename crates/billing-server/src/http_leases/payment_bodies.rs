@@ -41,7 +41,7 @@ pub struct ReportPaymentRequest {
     #[schema(minimum = 1)]
     #[serde(default, deserialize_with = "numbers::whole")]
     amount_minor: Option<i64>,
-    /// With `succeeded`: an ISO 4217 code. Default: the currency of the invoice.
+    /// With `succeeded` and `pending`: an ISO 4217 code. Default: the currency of the invoice.
     currency: Option<String>,
     /// With `pending`: the time until the payment's expected end.
     #[serde(default, deserialize_with = "numbers::any")]
@@ -101,8 +101,8 @@ enum Status {
     Reversed,
 }
 
-/// What the provider shows of an attempt. If it shows several payments, name one that has succeeded
-/// or is pending.
+/// What the provider shows: all that it has for the invoice, or one status for the key. Of several
+/// payments with the key, name one that has succeeded or is pending.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AnswerLookUpRequest {
@@ -120,7 +120,7 @@ pub struct AnswerLookUpRequest {
     #[schema(minimum = 1)]
     #[serde(default, deserialize_with = "numbers::whole")]
     amount_minor: Option<i64>,
-    /// With `charged`: an ISO 4217 code. Default: the currency of the invoice.
+    /// With `charged` and `pending`: an ISO 4217 code. Default: the currency of the invoice.
     currency: Option<String>,
     /// With `pending`: the time until the payment's expected end.
     #[serde(default, deserialize_with = "numbers::any")]
@@ -136,11 +136,60 @@ pub struct AnswerLookUpRequest {
     /// Required with `returned` and `refunded`: the provider's id of the return or the refund.
     #[schema(value_type = Option<String>)]
     id: Option<Value>,
+    /// Required with `all`: each payment, return, refund and reversal of the invoice, in any order.
+    #[schema(max_items = 200)]
+    found: Option<Vec<Found>>,
+}
+
+/// A payment, a return, a refund or a reversal, with the fields of `report-payment`. A payment
+/// without one of the invoice's references is a question, unless it states the invoice's customer,
+/// its currency and the amount due.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Found {
+    /// The provider's id of the payment.
+    #[schema(value_type = String, example = "pay_1")]
+    payment_id: Value,
+    /// The reference or the key that the provider shows with the payment.
+    reference: Option<String>,
+    /// When it got this status by the provider's clock, in Unix milliseconds.
+    #[schema(minimum = 1)]
+    #[serde(default, deserialize_with = "numbers::milliseconds")]
+    at_unix_ms: Option<i64>,
+    /// Your id of the customer who has paid, as in `begin`.
+    customer_id: Option<String>,
+    #[schema(inline)]
+    status: Status,
+    /// With `succeeded`: the amount that the provider took. Required with `returned` and
+    /// `refunded`: the amount that has gone back.
+    #[schema(minimum = 1)]
+    #[serde(default, deserialize_with = "numbers::whole")]
+    amount_minor: Option<i64>,
+    /// With `succeeded` and `pending`: an ISO 4217 code.
+    currency: Option<String>,
+    /// With `pending`: the time until the payment's expected end.
+    #[serde(default, deserialize_with = "numbers::any")]
+    expected_in_ms: Option<f64>,
+    /// With `failed`: the provider's code, such as `insufficient_funds`.
+    #[schema(value_type = Option<String>)]
+    code: Option<Value>,
+    /// With `failed`: the wait before the next attempt. Default: a day.
+    #[serde(default, deserialize_with = "numbers::any")]
+    retry_in_ms: Option<f64>,
+    /// With `failed`: no further attempt follows, and the invoice needs a person.
+    never: Option<bool>,
+    /// Required with `returned`, `refunded` and `reversed`: the provider's id of the return or the
+    /// refund.
+    #[schema(value_type = Option<String>)]
+    id: Option<Value>,
+    #[schema(inline)]
+    purpose: Option<Purpose>,
 }
 
 /// `failed`: the provider shows only a payment that has failed. Unless that is the pending one, it
 /// counts as `no_payment`. `no_payment`: the provider has answered, and shows no payment.
-/// `returned`, `refunded`: the payment has succeeded, and money has gone back.
+/// `returned`, `refunded`: the payment has succeeded, and money has gone back. `all`: `found` has all
+/// that the provider shows for the invoice.
 #[derive(Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 enum Answer {
@@ -150,6 +199,7 @@ enum Answer {
     NoPayment,
     Returned,
     Refunded,
+    All,
 }
 
 /// The news or the answer is taken.
@@ -224,6 +274,7 @@ impl TryFrom<ReportPaymentRequest> for v1::ReportPaymentRequest {
             Status::Pending => {
                 let pending = report_payment_request::Pending {
                     expected_in_ms: wait_ms(request.expected_in_ms),
+                    currency: request.currency.unwrap_or_default(),
                 };
                 report_payment_request::Status::Pending(pending)
             }
@@ -269,11 +320,50 @@ impl TryFrom<ReportPaymentRequest> for v1::ReportPaymentRequest {
     }
 }
 
+impl TryFrom<Found> for answer_look_up_request::Found {
+    type Error = Problem;
+
+    fn try_from(found: Found) -> Result<Self, Problem> {
+        let news = v1::ReportPaymentRequest::try_from(ReportPaymentRequest {
+            invoice_id: String::new(),
+            payment_id: found.payment_id,
+            reference: found.reference,
+            at_unix_ms: found.at_unix_ms,
+            day: None,
+            status: found.status,
+            amount_minor: found.amount_minor,
+            currency: found.currency,
+            expected_in_ms: found.expected_in_ms,
+            code: found.code,
+            retry_in_ms: found.retry_in_ms,
+            never: found.never,
+            id: found.id,
+            purpose: found.purpose,
+        })?;
+        Ok(Self {
+            payment_id: news.payment_id,
+            reference: news.reference,
+            at_unix_ms: news.at_unix_ms,
+            customer_id: found.customer_id.unwrap_or_default(),
+            status: news.status.map(Into::into),
+            purpose: news.purpose,
+        })
+    }
+}
+
 impl TryFrom<AnswerLookUpRequest> for v1::AnswerLookUpRequest {
     type Error = Problem;
 
     fn try_from(request: AnswerLookUpRequest) -> Result<Self, Problem> {
         let answer = match request.answer {
+            Answer::All => {
+                let found = request.found.ok_or_else(|| invalid_field("found"))?;
+                let found: Result<_, _> = found.into_iter().map(TryInto::try_into).collect();
+                answer_look_up_request::Answer::All(answer_look_up_request::All { found: found? })
+            }
+            _ if request.found.is_some() => {
+                return Err(Problem::invalid("only the answer all has found"));
+            }
             Answer::Charged => {
                 let charged = finish_request::Charged {
                     payment_id: payment_id(request.payment_id),
@@ -286,6 +376,7 @@ impl TryFrom<AnswerLookUpRequest> for v1::AnswerLookUpRequest {
                 let pending = finish_request::Pending {
                     payment_id: required_id("payment_id", request.payment_id)?,
                     expected_in_ms: wait_ms(request.expected_in_ms),
+                    currency: request.currency.unwrap_or_default(),
                 };
                 answer_look_up_request::Answer::Pending(pending)
             }

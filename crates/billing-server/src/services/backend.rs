@@ -87,6 +87,7 @@ impl Backend {
         request: R,
     ) -> Result<R::Response, Status> {
         let actor = caller.actor(request.caller_name());
+        let echo = request.echo();
         let (command, drawn) = self.command_of(caller, request).map_err(out_of_bounds)?;
         if let Some(name) = billing_rpc::stricter_name(&command) {
             caller.permit(name)?;
@@ -100,7 +101,9 @@ impl Backend {
         }
         let command = caller.if_unchanged(command);
         let reply = self.propose_for(caller, actor, command, drawn).await;
-        R::response(reply?)
+        let mut response = R::response(reply?)?;
+        echo(&mut response);
+        Ok(response)
     }
 
     /// Like [`Caller::check_invoice`], for the invoices that have left the memory.

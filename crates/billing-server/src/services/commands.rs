@@ -32,6 +32,11 @@ pub trait LedgerRequest: Sized {
 
     /// Fails only when the ledger sent a reply of the wrong kind.
     fn response(reply: Reply) -> Result<Self::Response, Status>;
+
+    /// Returns what copies values of the request into its response.
+    fn echo(&self) -> impl FnOnce(&mut Self::Response) + Send + use<Self> {
+        |_| {}
+    }
 }
 
 /// The answer to a call that is the request `R`.
@@ -209,7 +214,7 @@ ledger_requests! {
         Reply::OwnChargeState(state) => (*state).into();
 
     AnswerLookUpRequest => ChargeStateResponse, |_| CLIENT,
-        |request, _| own_payment::look_up_command(&request),
+        |request, _| billing_proto::look_up::look_up_command(&request),
         Reply::OwnChargeState(state) => (*state).into();
 
     ResolveByExportRequest => ChargeStateResponse, |_| OPERATOR,
@@ -302,6 +307,18 @@ impl LedgerRequest for v1::BeginRequest {
 
     fn command(self, _: &dyn Fn() -> [u8; 16]) -> Result<Command, OutOfBounds> {
         own_charge::begin_command(&self)
+    }
+
+    /// The ledger permits only a charge of the debt that the request names.
+    fn echo(&self) -> impl FnOnce(&mut Self::Response) + Send + use<> {
+        let customer_id = self.customer_id.clone();
+        let currency = self.currency.clone();
+        move |response| {
+            if let Some(v1::begin_response::Answer::Permission(permission)) = &mut response.answer {
+                permission.customer_id = customer_id;
+                permission.currency = currency;
+            }
+        }
     }
 
     fn response(reply: Reply) -> Result<Self::Response, Status> {

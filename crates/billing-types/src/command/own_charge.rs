@@ -9,7 +9,7 @@ use crate::ids::{
     AmountMinor, CustomerId, DeclineCode, Detail, Evidence, FencingToken, HolderId, IdempotencyKey,
     InFlightMs, InvoiceId, ProviderId, Reference, RequestId, RetryInMs, TtlMs, ValidForMs,
 };
-use crate::release::{NEXT_CALLS, OWN_PAYMENTS};
+use crate::release::{NEXT_CALLS, OWN_PAYMENTS, PROVEN_LOOK_UPS};
 
 /// States an invoice if it is new, takes or checks its lease, and permits one request to the
 /// provider.
@@ -127,6 +127,8 @@ pub enum OwnOutcome {
         code: DeclineCode,
         retry: OwnRetry,
     },
+    /// A pending payment that states its currency.
+    PendingIn(OwnPending, Currency),
 }
 
 /// A payment that the provider has accepted, and not decided yet.
@@ -193,6 +195,7 @@ impl OwnOutcome {
             | Self::NotCharged { .. } => 6,
             Self::Pending(_) => OWN_PAYMENTS,
             Self::Failed { .. } => NEXT_CALLS,
+            Self::PendingIn(..) => PROVEN_LOOK_UPS,
         }
     }
 }

@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 use super::own_charge::{OwnPayment, OwnPending, OwnRetry};
 use crate::currency::Currency;
 use crate::ids::{
-    AmountMinor, DeclineCode, Detail, Evidence, IdempotencyKey, InvoiceId, Reference, RequestId,
-    WallTime,
+    AmountMinor, CustomerId, DeclineCode, Detail, Evidence, IdempotencyKey, InvoiceId, Reference,
+    RequestId, WallTime,
 };
 use crate::journal::EntryDate;
-use crate::look_up_ticket::LookUpTicket;
+use crate::look_up_ticket::{LookUpTicket, SearchTicket};
 use crate::release::{LATER_NEWS, OWN_PAYMENTS};
 use crate::time_range::TimeRange;
 
@@ -75,13 +75,14 @@ pub struct ReportPaymentOfDay {
     pub day: TimeRange,
 }
 
-/// News of a refund, with its purpose.
+/// News with the purpose of a refund, or the currency of a pending payment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReportNews {
     pub news: ReportPayment,
     /// Set if the provider shows only a day.
     pub day: Option<TimeRange>,
-    pub purpose: RefundPurpose,
+    pub purpose: Option<RefundPurpose>,
+    pub pending_currency: Option<Currency>,
 }
 
 /// What a refund was for, as the merchant states it. The log stores a variant by its position.
@@ -131,7 +132,7 @@ pub struct MoneyBack {
     pub amount: AmountMinor,
 }
 
-/// Tells what a look-up of an own attempt has found. Safe to repeat.
+/// Tells what a look-up has found for a ticket of release 7 or 8. Safe to repeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AnswerLookUp {
     pub key: IdempotencyKey,
@@ -149,6 +150,61 @@ pub enum LookUpAnswer {
         failure: PaymentFailure,
     },
     NoPayment,
+}
+
+/// Tells what a look-up has found. Safe to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AnswerSearch {
+    pub key: IdempotencyKey,
+    pub ticket: SearchTicket,
+    pub answer: SearchAnswer,
+}
+
+/// The log stores a variant by its position.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SearchAnswer {
+    /// The provider has no payment with the key.
+    NoPayment,
+    /// The key has a successful payment, whose id the look-up does not know.
+    ChargedWithoutId {
+        amount: Option<AmountMinor>,
+        currency: Option<Currency>,
+    },
+    /// One status for the key.
+    One(Box<Found>),
+    /// All that the provider has for the invoice.
+    All(Vec<Found>),
+}
+
+/// A status that a look-up has found.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Found {
+    pub payment: Reference,
+    pub status: PaymentStatus,
+    /// The reference or the key that the provider shows with the payment.
+    pub reference: Option<Detail>,
+    /// When the payment got this status, by the provider's clock.
+    pub at: Option<WallTime>,
+    pub customer: Option<CustomerId>,
+    /// Set only for a refund.
+    pub purpose: Option<RefundPurpose>,
+    pub pending_currency: Option<Currency>,
+}
+
+impl Found {
+    /// Builds a status of which nothing else is known.
+    #[must_use]
+    pub fn new(payment: Reference, status: PaymentStatus) -> Self {
+        Self {
+            payment,
+            status,
+            reference: None,
+            at: None,
+            customer: None,
+            purpose: None,
+            pending_currency: None,
+        }
+    }
 }
 
 /// Gives back the permission of a Begin whose answer has not reached its caller, and uses up its

@@ -49,6 +49,7 @@ impl Command {
             | Self::ReportNews(_)
             | Self::NoteCrossedNews(_)
             | Self::AnswerLookUp(_)
+            | Self::AnswerSearch(_)
             | Self::GiveBack(_)
             | Self::ReportOnPayment(_)
             | Self::ReportDisputeStage(_)

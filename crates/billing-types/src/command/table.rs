@@ -435,4 +435,9 @@ command_table! {
         release: 9, work: Ongoing, calls: [],
         token: NONE, reads: note.invoice, sessions: (), creates: ForMoney,
     }
+    // The method `AnswerLookUp` sends it.
+    AnswerSearch(found) {
+        release: 9, work: Ongoing, calls: [],
+        token: NONE, reads: found.key.invoice, sessions: (), creates: Nothing,
+    }
 }

@@ -341,6 +341,103 @@ tests:
         eval_time: 20m
         exp_samples: []
 
+  - name: a look-up that does not answer alerts until it does, and a busy run or a node that is cut off does not
+    interval: 1m
+    input_series:
+      - series: billingd_ready{ledger="ill", instance="1"}
+        values: 1+0x30
+      - series: billingd_look_up_unanswered_seconds{ledger="ill", instance="1", provider="adyen"}
+        values: 0+60x19 0+0x10
+      - series: billingd_ready{ledger="ill", instance="2"}
+        values: 1+0x30
+      - series: billingd_look_up_unanswered_seconds{ledger="ill", instance="2", provider="adyen"}
+        values: 0+0x30
+      - series: billingd_ready{ledger="ok", instance="1"}
+        values: 1+0x30
+      - series: billingd_look_up_unanswered_seconds{ledger="ok", instance="1", provider="adyen"}
+        values: 0.2 3 0 0+60x4 0.1+0x22
+      - series: billingd_ready{ledger="ok", instance="2"}
+        values: 0+0x30
+      - series: billingd_look_up_unanswered_seconds{ledger="ok", instance="2", provider="adyen"}
+        values: 0+60x30
+    promql_expr_test:
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing", alertname!="BillingdNodeNotReady"})
+        eval_time: 5m
+        exp_samples: []
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing", alertname!="BillingdNodeNotReady"})
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="BillingdLookUpUnanswered", ledger="ill", provider="adyen"}', value: 1 }
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing", alertname!="BillingdNodeNotReady"})
+        eval_time: 8m
+        exp_samples:
+          - { labels: '{alertname="BillingdLookUpUnanswered", ledger="ill", provider="adyen"}', value: 1 }
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing", alertname!="BillingdNodeNotReady"})
+        eval_time: 20m
+        exp_samples: []
+
+  - name: a missed payment alerts until it is found or answered, and a node that lags does not
+    interval: 1m
+    input_series:
+      - series: billingd_applied_index{ledger="ill", instance="1"}
+        values: 50+0x90
+      - series: billingd_look_up_missed_payments{ledger="ill", instance="1", provider="adyen"}
+        values: 0+0x4 1+0x74 0+0x10
+      - series: billingd_applied_index{ledger="ok", instance="1"}
+        values: 900+0x90
+      - series: billingd_look_up_missed_payments{ledger="ok", instance="1", provider="adyen"}
+        values: 0+0x90
+      - series: billingd_applied_index{ledger="ok", instance="2"}
+        values: 800+0x90
+      - series: billingd_look_up_missed_payments{ledger="ok", instance="2", provider="adyen"}
+        values: 1+0x90
+    promql_expr_test:
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="BillingdLookUpMissedPayment", ledger="ill", provider="adyen"}', value: 1 }
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 79m
+        exp_samples:
+          - { labels: '{alertname="BillingdLookUpMissedPayment", ledger="ill", provider="adyen"}', value: 1 }
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: []
+
+  - name: lost entries alert until a person has answered, and a node that lags does not
+    interval: 1m
+    input_series:
+      - series: billingd_applied_index{ledger="ill", instance="1"}
+        values: 50+0x90
+      - series: billingd_ledger_lost_entries{ledger="ill", instance="1"}
+        values: 0+0x4 1+0x74 0+0x10
+      - series: billingd_applied_index{ledger="ok", instance="1"}
+        values: 900+0x90
+      - series: billingd_ledger_lost_entries{ledger="ok", instance="1"}
+        values: 0+0x90
+      - series: billingd_applied_index{ledger="ok", instance="2"}
+        values: 800+0x90
+      - series: billingd_ledger_lost_entries{ledger="ok", instance="2"}
+        values: 1+0x90
+    promql_expr_test:
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="BillingdLedgerLostEntries", ledger="ill"}', value: 1 }
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 79m
+        exp_samples:
+          - { labels: '{alertname="BillingdLedgerLostEntries", ledger="ill"}', value: 1 }
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: []
+
   - name: an invoice whose calls are refused needs a person like any other
     interval: 1m
     input_series:

@@ -184,6 +184,47 @@ groups:
             that it has never seen.
           runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdapplicationsilent
 
+      # Each answer sets the metric back, so a busy run keeps it near 0. After five minutes, an answer
+      # would be too old for a permission. Any node counts, because one that has restarted may have
+      # forgotten the tickets. Only a node that is cut off does not.
+      - alert: BillingdLookUpUnanswered
+        expr: |
+          max by (ledger, provider) (billingd_look_up_unanswered_seconds
+            unless on (ledger, instance) max_over_time(billingd_ready[5m]) == 0) >= 300
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The look-up of provider {{ $labels.provider }} does not answer, so nothing is charged.
+          description: >-
+            Read the look-up's errors in your application's log, and let it call again.
+            `billingctl doctor` names an invoice that waits.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdlookupunanswered
+
+      - alert: BillingdLookUpMissedPayment
+        expr: |
+          max by (ledger, provider) (billingd_look_up_missed_payments
+            and on (ledger, instance) ledger_instance:billingd_applied_index:top) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: The look-up of provider {{ $labels.provider }} has missed a known payment.
+          description: >-
+            It may search in the wrong place, so its "no payment" ends no attempt any more.
+            `billingctl doctor` names the invoice, and the command for your answer.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdlookupmissedpayment
+
+      - alert: BillingdLedgerLostEntries
+        expr: |
+          max by (ledger) (billingd_ledger_lost_entries
+            and on (ledger, instance) ledger_instance:billingd_applied_index:top) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: The ledger has lost entries, as after a rollback of its disks.
+          description: >-
+            A look-up has found a payment under a reference that the ledger had not issued. Transfers
+            and cancellations may be lost too. Run `billingctl cluster pause-charges --reason TEXT`,
+            and then `billingctl doctor`.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdledgerlostentries
+
   - name: billingd-nodes
     rules:
       - alert: BillingdUnavailable

@@ -162,7 +162,7 @@ fn every_kind_of_event_occurs_in_the_shop() -> Result<()> {
 #[test]
 #[ignore = "takes a minute without the optimizer: make sim-events"]
 fn every_kind_of_event_occurs_in_own_charges() -> Result<()> {
-    // `.ci/run --all` sweeps these seeds. A look-up seldom finds a refund before its webhook comes.
+    // `.ci/run --all` sweeps these seeds.
     let runs = (1..=40).map(|seed| ("own_charges", seed));
     check_events(runs.collect(), "LateReport")
 }

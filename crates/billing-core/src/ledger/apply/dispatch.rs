@@ -15,8 +15,8 @@ use crate::ledger::money::{
 };
 use crate::ledger::operator::{force_release, resolve_charge};
 use crate::ledger::own_charge::{
-    Begin, answer_look_up, finish_own_charge, note_crossed_news, question_shared_id, report_news,
-    report_payment, resolve_by_export, take_permission_back,
+    Begin, answer_look_up, answer_search, finish_own_charge, note_crossed_news, question_shared_id,
+    report_news, report_payment, resolve_by_export, take_permission_back,
 };
 use crate::ledger::record::{ActContext, Invoice, Phase};
 use crate::ledger::replay::{convert_own_invoices, run_as_released};
@@ -243,6 +243,9 @@ impl Ledger {
                 }),
             Command::AnswerLookUp(found) => {
                 self.on_invoice_or_new(&found.key.invoice, &**found, answer_look_up)
+            }
+            Command::AnswerSearch(found) => {
+                self.on_invoice(&found.key.invoice, &**found, answer_search)
             }
             Command::GiveBack(back) => {
                 self.on_invoice_or_new(&back.invoice, back, take_permission_back)

@@ -318,6 +318,9 @@ pub(crate) fn standing_refusals(invoice: &Invoice) -> Option<&RefusedBegins> {
         BeginRefusal::OtherAmount(amount) => amount.get() != invoice.balance().due,
         BeginRefusal::OtherDebt(debt) => invoice.debt().as_ref() != Some(debt),
         BeginRefusal::Outdated { .. } | BeginRefusal::Paused => true,
+        BeginRefusal::LookUpUnanswered => {
+            invoice.phase == Phase::Ready && invoice.extension.answered_ticket.is_none()
+        }
     };
     stands.then_some(refused)
 }
@@ -352,10 +355,11 @@ pub(crate) fn refuses_other_payer(invoice: &Invoice) -> bool {
 }
 
 /// Whether the application's calls have been refused for a day. After a single refusal that time is
-/// a week, as for silence, because one instance may have read old data.
+/// a week, as for silence, because one instance may have read old data. A look-up has only the day.
 fn is_refused_for_long(invoice: &Invoice, wall: WallTime) -> bool {
     standing_refusals(invoice).is_some_and(|refused| {
-        let patience_ms = if refused.is_repeated {
+        let patience_ms = if refused.is_repeated || refused.cause == BeginRefusal::LookUpUnanswered
+        {
             BEGINS_REFUSED_MS
         } else {
             APPLICATION_AWAITED_MS

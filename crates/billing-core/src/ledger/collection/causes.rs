@@ -124,7 +124,7 @@ fn note_own_outcome(cx: &mut Context, invoice: &mut InvoiceHandle, finish: &Fini
         OwnOutcome::NotSent { .. } | OwnOutcome::Unknown { .. } | OwnOutcome::NotCharged { .. } => {
             note_cause(cx, invoice, UnpaidCause::Temporary, None)
         }
-        OwnOutcome::Charged(_) | OwnOutcome::Pending(_) => {}
+        OwnOutcome::Charged(_) | OwnOutcome::Pending(_) | OwnOutcome::PendingIn(..) => {}
     }
 }
 

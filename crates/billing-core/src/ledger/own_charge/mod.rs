@@ -48,4 +48,5 @@ pub(super) use permission::finish::{
 };
 pub(super) use permission::look_up::{answer_look_up, clear_lost_attempts, resolve_by_export};
 pub(super) use permission::request::Begin;
+pub(super) use permission::search::answer_search;
 pub(super) use state::{check_is_own, own_refusal};

@@ -72,6 +72,7 @@ fn wait_for(cx: &Context, invoice: &Invoice, state: &OwnChargeState) -> Option<u
         | OwnChargeState::Outdated { .. } => Some(MINUTE_MS),
         OwnChargeState::NeedsPerson { .. } => Some(CALL_AGAIN_MS_MAX),
         OwnChargeState::LookUp { state, .. }
+        | OwnChargeState::Search { state, .. }
         | OwnChargeState::WithTotal { state, .. }
         | OwnChargeState::OtherDebt { state, .. }
         | OwnChargeState::WithNextCall { state, .. } => wait_for(cx, invoice, state),

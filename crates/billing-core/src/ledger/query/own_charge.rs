@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use billing_leases::Attempt;
 use billing_types::event_view::EventInvoiceView;
 use billing_types::{
-    BeginOwnCharge, EntryKind, FactKind, IdempotencyKey, InvoiceId, OwnInvoiceView, Reference,
-    Rejection, UnpaidCause, WallTime,
+    BeginOwnCharge, EntryKind, FactKind, IdempotencyKey, InvoiceId, LookUpProof, LostEntries,
+    OwnInvoiceView, Reference, Rejection, UnpaidCause, WallTime,
 };
 
 use crate::ledger::Ledger;
@@ -23,6 +23,19 @@ impl Ledger {
     #[must_use]
     pub fn last_begin_at(&self) -> Option<WallTime> {
         self.cx.extension.last_begin_at
+    }
+
+    /// Returns the providers whose look-up has found or missed a payment.
+    #[must_use]
+    pub fn look_up_proofs(&self) -> &[LookUpProof] {
+        let proofs = self.cx.extension.look_up_proofs.as_deref();
+        proofs.unwrap_or_default()
+    }
+
+    /// Returns the newest sign that the ledger has lost entries, until a person has answered.
+    #[must_use]
+    pub fn lost_entries(&self) -> Option<&LostEntries> {
+        self.cx.extension.lost_entries.as_deref()
     }
 
     /// Whether the invoice is in memory, and its debt is stated.

@@ -43,6 +43,8 @@ pub(crate) struct Context {
     /// Who tells the facts of the current command.
     pub origin: Origin,
     pub act: ActContext,
+    /// The start of the leadership that has proposed the current log entry.
+    pub leader_since: ClusterTime,
     /// For the audit log: why the current change of money voids a payment.
     pub evidence: Option<Evidence>,
     pub effects: Effects,
@@ -175,6 +177,7 @@ impl Context {
             ledger_actor: Actor::ledger(),
             origin: Origin::Program,
             act: ActContext::default(),
+            leader_since: ClusterTime::default(),
             evidence: None,
             effects: Effects::default(),
             scratch: Vec::new(),

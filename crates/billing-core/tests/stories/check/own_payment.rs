@@ -128,7 +128,8 @@ pub(super) fn news(words: &[&str]) -> Command {
         return Command::ReportNews(Box::new(ReportNews {
             news,
             day: None,
-            purpose,
+            purpose: Some(purpose),
+            pending_currency: None,
         }));
     }
     match day {

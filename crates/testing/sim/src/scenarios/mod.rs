@@ -164,6 +164,11 @@ pub const ALL: [Scenario; 52] = [
         run: own_charges::restores::run,
     },
     Scenario {
+        name: "own_rollback",
+        settings: own_charges::rollback::settings,
+        run: own_charges::rollback::run,
+    },
+    Scenario {
         name: "own_outage",
         settings: own_charges::outage::settings,
         run: own_charges::outage::run,

@@ -14,6 +14,7 @@ use crate::ledger::collection::{asks_about_version, standing_refusals};
 use crate::ledger::money::{dates_of_return, has_assumed_date, open_unrecorded_news};
 use crate::ledger::own_charge::payment::tracked::{entry_of, holds_entry, unnamed_payment_of};
 use crate::ledger::own_charge::permission::look_up::in_flight_until_wall;
+use crate::ledger::own_charge::permission::proof::is_believed;
 use crate::ledger::record::{Context, Invoice};
 
 /// Returns what clients see of the invoice's own charges, or None if it has none.
@@ -38,6 +39,9 @@ pub(crate) fn own_charge_view(cx: &Context, invoice: &Invoice) -> Option<OwnChar
     view.running_holders = open.map(Attempt::running_holder_names).unwrap_or_default();
     view.holders_ended = open.is_some_and(Attempt::have_holders_ended);
     view.has_look_up = newest.is_some_and(Attempt::has_look_up);
+    view.is_look_up_unproven =
+        open.is_some_and(|open| open.has_look_up() && !is_believed(cx, open));
+    view.provider = newest.and_then(|attempt| attempt.extension.provider.clone()?);
     view.sends_reference = newest.is_some_and(Attempt::sends_reference);
     view.in_flight_until = open.map(|attempt| in_flight_until_wall(cx, attempt));
     view.attempts = attempts

@@ -12,6 +12,7 @@ use super::answers::note_unrecorded_news;
 use super::dates::replace_assumed_date;
 use super::early_news::keep_early_news;
 use super::life_cycle::record_status;
+use super::pending::note_pending_currency;
 use super::questions::question_payment;
 use super::refund_purposes::{explain_by_purpose, note_purpose};
 use super::tracked::{
@@ -49,26 +50,63 @@ pub(crate) fn report_payment(
         Some(named) if named.is_none() || !is_success => {
             keep_early_news(cx, invoice, news, day, named)?;
         }
-        Some(_) | None => record_news(cx, invoice, news, day)?,
+        Some(_) | None => record_news(cx, invoice, news, day, None)?,
     }
     Ok(own_reply(cx, invoice))
 }
 
-/// Like [`report_payment`], with the purpose of a refund.
+/// Like [`report_payment`], with the purpose of a refund or the currency of a pending payment.
 pub(crate) fn report_news(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
     report: &ReportNews,
 ) -> Result<Reply, Rejection> {
-    let (news, day, purpose) = (&report.news, report.day, report.purpose);
-    if let PaymentStatus::Refunded(refund) = &news.status
+    record_with_details(cx, invoice, report, |cx, invoice| {
+        report_payment(cx, invoice, &report.news, report.day).map(drop)
+    })?;
+    Ok(own_reply(cx, invoice))
+}
+
+/// What the rules of a look-up have decided about a status that it has found.
+#[derive(Clone, Copy)]
+pub(crate) struct Sighting {
+    pub source: Source,
+    pub attempt: Option<AttemptNumber>,
+    /// See [`Report::is_unstated`].
+    pub is_unstated: bool,
+}
+
+/// Records a status that a look-up has found.
+pub(crate) fn record_sighting(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    report: &ReportNews,
+    sighting: Sighting,
+) -> Result<(), Rejection> {
+    record_with_details(cx, invoice, report, |cx, invoice| {
+        record_news(cx, invoice, &report.news, None, Some(sighting))
+    })
+}
+
+/// Lets `record` record the news, and adds its purpose or its currency.
+fn record_with_details(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    report: &ReportNews,
+    record: impl FnOnce(&mut Context, &mut InvoiceHandle) -> Result<(), Rejection>,
+) -> Result<(), Rejection> {
+    if let (PaymentStatus::Refunded(refund), Some(purpose)) = (&report.news.status, report.purpose)
         && note_purpose(invoice, &refund.id, purpose)?
     {
-        report_payment(cx, invoice, news, day)?;
+        record(cx, invoice)?;
         explain_by_purpose(cx, invoice, &refund.id, purpose);
-        return Ok(own_reply(cx, invoice));
+        return Ok(());
     }
-    report_payment(cx, invoice, news, day)
+    record(cx, invoice)?;
+    if let Some(currency) = report.pending_currency {
+        note_pending_currency(invoice, &report.news.payment, currency);
+    }
+    Ok(())
 }
 
 /// Records the news. If that is about money that has gone back, and the ledger cannot record it,
@@ -78,8 +116,9 @@ fn record_news(
     invoice: &mut InvoiceHandle,
     news: &ReportPayment,
     day: Option<TimeRange>,
+    sighting: Option<Sighting>,
 ) -> Result<(), Rejection> {
-    let Err(why) = try_news(cx, invoice, news, day) else {
+    let Err(why) = try_news(cx, invoice, news, day, sighting) else {
         return Ok(());
     };
     let unrecorded = UnrecordedNews {
@@ -102,6 +141,7 @@ fn try_news(
     invoice: &mut InvoiceHandle,
     news: &ReportPayment,
     day: Option<TimeRange>,
+    sighting: Option<Sighting>,
 ) -> Result<(), Rejection> {
     let payment = &invoice.first_id_of(&news.payment).clone();
     let named = named_attempt(cx, invoice, news);
@@ -113,7 +153,7 @@ fn try_news(
             .map(|newest| newest.number)
             .or(attempt);
     }
-    let report = Report {
+    let mut report = Report {
         payment,
         attempt,
         source: if news.is_checked && !(news.at.is_some() && cx.has(Addition::OnePath)) {
@@ -128,7 +168,14 @@ fn try_news(
         day,
         is_implied: false,
         is_foreign: news.reference.is_some() && named.is_none() && attempt.is_none(),
+        is_unstated: false,
     };
+    if let Some(sighting) = sighting {
+        report.source = sighting.source;
+        report.attempt = sighting.attempt;
+        report.is_foreign = false;
+        report.is_unstated = sighting.is_unstated;
+    }
     // The news may be about a payment that was reported without its id, or about another one.
     let is_new = attempt.is_none() && !invoice.has_charge(&entry_of(invoice, payment));
     let unnamed = invoice
@@ -216,7 +263,11 @@ fn audit_check(
 
 /// Returns the number of the attempt whose reference or key the news has. It may be one that the
 /// invoice has dropped, or that a restore has lost.
-fn named_attempt(cx: &Context, invoice: &Invoice, news: &ReportPayment) -> Option<AttemptNumber> {
+pub(crate) fn named_attempt(
+    cx: &Context,
+    invoice: &Invoice,
+    news: &ReportPayment,
+) -> Option<AttemptNumber> {
     let text = news.reference.as_ref()?;
     let last = u64::from(invoice.slot.number_last());
     let earlier = (last.saturating_sub(REFERENCES_TRIED)..=last).rev();
@@ -242,7 +293,7 @@ pub(crate) fn record_early_news(cx: &mut Context, invoice: &mut InvoiceHandle) {
     invoice.change().extension.early_return_at = None;
     for early in kept.iter().flatten().filter(|_| rule!(EarlyNewsCounts)) {
         // The limit on early news is below those of an invoice, so none of it is refused.
-        let _ = record_news(cx, invoice, &early.news, early.day);
+        let _ = record_news(cx, invoice, &early.news, early.day, None);
     }
 }
 

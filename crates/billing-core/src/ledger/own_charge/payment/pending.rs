@@ -1,11 +1,11 @@
 //! Records that an own payment is pending or has failed, and ends the attempt of a failed one.
 
 use billing_leases::{Attempt, Decline, Proof};
-use billing_types::limits::OTHER_PAYMENT_AWAITED_MS;
+use billing_types::limits::{OTHER_PAYMENT_AWAITED_MS, TRACKED_PAYMENTS_MAX};
 use billing_types::own_payment::Pending;
 use billing_types::{
-    Addition, AuditEvent, Detail, Doubt, FencingToken, Finality, OwnRetry, PaymentFailure,
-    Reference, Rejection, Unpaid, UnpaidCause, rule,
+    Addition, AuditEvent, Currency, Detail, Doubt, FencingToken, Finality, OwnRetry,
+    PaymentFailure, Reference, Rejection, Unpaid, UnpaidCause, rule,
 };
 
 use super::questions::question_payment;
@@ -52,6 +52,33 @@ pub(super) fn start_pending(
     let what = AuditEvent::Pending { expected_by };
     cx.append_audit(what, Some(&invoice.id), FencingToken::NONE, report.attempt);
     Ok(())
+}
+
+/// Keeps the currency of a pending payment for its success, unless it is that of the invoice. A full
+/// list forgets its oldest payment.
+pub(crate) fn note_pending_currency(
+    invoice: &mut InvoiceHandle,
+    id: &Reference,
+    currency: Currency,
+) {
+    if invoice.currency() == Some(currency) || pending_currency(invoice, id).is_some() {
+        return;
+    }
+    let all = invoice
+        .change()
+        .extension
+        .pending_currencies
+        .get_or_insert_default();
+    if all.len() >= TRACKED_PAYMENTS_MAX {
+        all.remove(0);
+    }
+    all.push((id.clone(), currency));
+}
+
+pub(super) fn pending_currency(invoice: &Invoice, id: &Reference) -> Option<Currency> {
+    let mut all = invoice.extension.pending_currencies.iter().flatten();
+    all.find(|(payment, _)| payment == id)
+        .map(|(_, currency)| *currency)
 }
 
 /// Takes a further "pending" of a pending payment. That of a look-up or a person makes an

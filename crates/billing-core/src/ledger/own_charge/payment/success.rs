@@ -9,6 +9,7 @@ use billing_types::{
 
 use super::life_cycle::record_status;
 use super::outcome::record_attempts_payment;
+use super::pending::pending_currency;
 use super::questions::{has_other_sum, question_payment, settle_by_entry};
 use super::second_ids::{doubt_about_search, doubt_twin_of_returned};
 use super::tracked::{
@@ -38,7 +39,7 @@ pub(super) fn record_success(
     let payment = OwnPayment {
         id: Some(id.clone()),
         amount,
-        currency,
+        currency: currency.or_else(|| pending_currency(invoice, id)),
     };
     let doubt = doubt
         .or_else(|| doubt_about_origin(invoice, &report))
@@ -257,6 +258,9 @@ pub(super) fn record_implied_success(
 fn doubt_about_origin(invoice: &Invoice, report: &Report<'_>) -> Option<Doubt> {
     if report.is_foreign {
         return Some(Doubt::ForeignReference);
+    }
+    if report.is_unstated {
+        return Some(Doubt::NotStated);
     }
     has_former_payer(invoice, report.attempt).then_some(Doubt::FormerPayer)
 }

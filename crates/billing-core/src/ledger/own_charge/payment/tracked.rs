@@ -25,6 +25,8 @@ pub(crate) struct Report<'a> {
     pub day: Option<TimeRange>,
     /// It has a reference that no attempt of the invoice can have.
     pub is_foreign: bool,
+    /// A look-up has found it without a reference, and it does not state the invoice's debt.
+    pub is_unstated: bool,
     /// It is about a return or a refund, and only proves that the payment has succeeded before.
     pub is_implied: bool,
 }
@@ -60,6 +62,7 @@ impl<'a> Report<'a> {
             at: None,
             day: None,
             is_foreign: false,
+            is_unstated: false,
             is_implied: false,
         }
     }
@@ -207,7 +210,7 @@ fn date_of_status(invoice: &Invoice, id: &Reference) -> Option<WallTime> {
 
 /// Returns whether the report is earlier or later than the payment's present status. A look-up
 /// is later only once the provider's search must show what the last news has said.
-pub(super) fn order_of(invoice: &Invoice, report: &Report<'_>) -> Order {
+pub(crate) fn order_of(invoice: &Invoice, report: &Report<'_>) -> Order {
     let tracked = invoice.tracked(report.payment);
     let pending = tracked.and_then(|payment| payment.pending);
     let is_unclear = pending.is_some_and(|pending| pending.is_again && pending.is_unclear);
@@ -251,7 +254,7 @@ pub(super) fn has_ended_before(invoice: &Invoice, id: &Reference) -> bool {
         .is_some_and(TrackedPayment::has_ended_before)
 }
 
-pub(super) fn has_failed_before(invoice: &Invoice, id: &Reference) -> bool {
+pub(crate) fn has_failed_before(invoice: &Invoice, id: &Reference) -> bool {
     invoice
         .tracked(id)
         .is_some_and(|payment| payment.failure.is_some())

@@ -10,9 +10,10 @@ use billing_types::{
     Reply, Requester, ReviewReason, Terms, TtlMs, ValidForMs, WaitMs, WallTime, rule,
 };
 
-use super::look_up::{awaits_look_up, take_callers_terms, with_ticket};
+use super::look_up::{awaits_look_up, take_callers_terms};
 use super::refusals::{check_own_lease, grant_begin, refuse_begin};
 use super::request::Begin;
+use super::tickets::{look_up_before_permission, with_ticket};
 use super::unsent::{kept_key, look_up_unsent, resume_unsent};
 use crate::ledger::attempt::{check_not_paused, open_attempt, own_key, put_in_review, take_over};
 use crate::ledger::lease::{held_by_other, lease_view};
@@ -38,10 +39,13 @@ pub(crate) fn answer_without_new_permission(
     take_callers_terms(cx, invoice, begin);
     review_if_key_has_expired(cx, invoice);
     if let Some(state) = refusal_of_caller(cx, invoice, begin) {
-        let state = with_ticket(cx, invoice, begin.caller, state);
+        let state = with_ticket(cx, invoice, begin, state);
         return Ok(Some(refuse_begin(cx, invoice, begin, state)));
     }
     if let Some(state) = refusal_of_provider(cx, invoice, begin) {
+        return Ok(Some(refuse_begin(cx, invoice, begin, state)));
+    }
+    if let Some(state) = look_up_before_permission(cx, invoice, begin)? {
         return Ok(Some(refuse_begin(cx, invoice, begin, state)));
     }
     check_own_lease(cx, invoice, begin)?;
@@ -102,6 +106,11 @@ pub(crate) fn permit(
             *extension.has_look_up = begin.caller.has_look_up.then_some(());
             *extension.began_at = Some(cx.wall_earliest());
         }
+    }
+    if cx.has(Addition::ProvenLookUps) {
+        let provider = invoice.attempt_extension().provider;
+        provider.get_or_insert_with(|| begin.provider_name().cloned());
+        invoice.change().extension.answered_ticket = None;
     }
     let holder = RunningHolder {
         token: lease.token,
@@ -202,7 +211,9 @@ fn refusal_of_terms(cx: &Context, invoice: &Invoice, begin: &Begin<'_>) -> Optio
 fn can_send_key_again(cx: &Context, invoice: &Invoice, begin: &Begin<'_>) -> bool {
     keys_honoured(&begin.times).is_some()
         && invoice.unresolved_attempt().is_some_and(|attempt| {
-            attempt.has_setting_of(begin.caller) && !awaits_look_up(cx, attempt, begin.caller)
+            attempt.has_setting_of(begin.caller)
+                && !attempt.is_at_other_provider(begin.provider_name())
+                && !awaits_look_up(cx, attempt, begin.caller)
         })
 }
 

@@ -6,12 +6,13 @@ use billing_types::limits::{NOT_SENT, RETRY_IN_MS_MIN};
 use billing_types::own_charge::OwnAttempt;
 use billing_types::{
     Addition, AttemptNumber, AttemptState, AuditEvent, DeclineCode, Detail, Doubt, Evidence,
-    FencingToken, Finality, FinishOwnCharge, GiveBack, IdempotencyKey, OwnOutcome, PaymentStatus,
-    Rejection, Reply, ResolveCharge, RetryInMs, invalid, rule,
+    FencingToken, Finality, FinishOwnCharge, GiveBack, IdempotencyKey, OwnOutcome, OwnPending,
+    PaymentStatus, Rejection, Reply, ResolveCharge, RetryInMs, invalid, rule,
 };
 
 use super::charged::{own_attempt, record_own_payment, report_of};
 use super::refusals::use_up_request;
+use super::tickets::with_ticket_for_proof;
 use crate::digest::{Tag, digest};
 use crate::ledger::attempt::{
     NextAttempt, check_key, keep_wait, own_key, own_look_up_in_ms, record_decline,
@@ -21,8 +22,9 @@ use crate::ledger::own_charge::no_charge::{
     contradict_person, end_by_person, end_own_attempt, next_after_decline,
 };
 use crate::ledger::own_charge::payment::life_cycle::record_status;
+use crate::ledger::own_charge::payment::pending::note_pending_currency;
 use crate::ledger::own_charge::payment::questions::question_payment;
-use crate::ledger::own_charge::payment::tracked::{entry_of, holds_entry};
+use crate::ledger::own_charge::payment::tracked::{entry_of, holds_entry, is_unresolved};
 use crate::ledger::own_charge::state::own_reply;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, LastSettlement, Phase};
 
@@ -49,10 +51,21 @@ pub(crate) fn finish_own_charge(
     if !is_late_copy {
         record_unless_repeated(cx, invoice, finish)?;
     }
+    if has_ended
+        && cx.has(Addition::ProvenLookUps)
+        && rule!(EndedHolderLeavesRoom)
+        && is_unresolved(invoice, Some(finish.key.number))
+    {
+        invoice
+            .change()
+            .slot
+            .make_room_for_holder(finish.key.number);
+    }
     if is_leased_to_sender(invoice, finish) {
         end_lease_by_command(cx, invoice);
     }
-    Ok(own_reply(cx, invoice))
+    let reply = own_reply(cx, invoice);
+    Ok(with_ticket_for_proof(cx, invoice, finish, reply))
 }
 
 /// Reports "not sent" for the permission that the request has got, and replies with what Begin
@@ -162,17 +175,25 @@ fn record_own_outcome(
             stopped_holder,
             evidence,
         } => record_look_up(cx, invoice, finish, stopped_holder, evidence),
-        OwnOutcome::Pending(pending) => {
-            let report = report_of(invoice, finish, &pending.id)?;
-            let expected_in_ms = pending.expected_in_ms;
-            record_status(
-                cx,
-                invoice,
-                report,
-                &PaymentStatus::Pending { expected_in_ms },
-            )
+        OwnOutcome::Pending(pending) => record_pending(cx, invoice, finish, pending),
+        OwnOutcome::PendingIn(pending, currency) => {
+            record_pending(cx, invoice, finish, pending)?;
+            note_pending_currency(invoice, &pending.id, *currency);
+            Ok(())
         }
     }
+}
+
+fn record_pending(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    finish: &FinishOwnCharge,
+    pending: &OwnPending,
+) -> Result<(), Rejection> {
+    let report = report_of(invoice, finish, &pending.id)?;
+    let expected_in_ms = pending.expected_in_ms;
+    let status = PaymentStatus::Pending { expected_in_ms };
+    record_status(cx, invoice, report, &status)
 }
 
 /// Records a holder's word that its request was declined or not sent. That ends the attempt

@@ -1,14 +1,16 @@
-//! Asks a caller to look an own attempt up, and decides what its answer or a full export proves.
+//! Decides what "no payment" of a look-up or a full export proves. Also has the tickets and the
+//! answers of releases 7 and 8, which ask only about an attempt whose outcome is missing.
 
 use billing_leases::{Attempt, Proof};
 use billing_types::limits::LOST_ATTEMPTS_MAX;
 use billing_types::{
-    AnswerLookUp, AuditEvent, ClusterTime, Detail, FencingToken, LookUpAnswer, LookUpTicket,
-    OwnCaller, OwnChargeState, PaymentStatus, Reference, Rejection, Reply, ResolveByExport,
-    RetryInMs, ReviewReason, WallTime, invalid, rule,
+    Addition, AnswerLookUp, AuditEvent, ClusterTime, Detail, FencingToken, LookUpAnswer,
+    LookUpTicket, OwnCaller, OwnChargeState, PaymentStatus, Reference, Rejection, Reply,
+    ResolveByExport, RetryInMs, ReviewReason, WallTime, invalid, rule,
 };
 
 use super::charged::own_attempt;
+use super::proof::{clear_warnings, is_believed};
 use super::request::Begin;
 use crate::digest::{Tag, digest};
 use crate::ledger::attempt::{NextAttempt, ReportedAttempt, check_key, put_in_review};
@@ -24,7 +26,7 @@ use crate::ledger::own_charge::state::{may_continue, own_reply, update_own_revie
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
 
 /// Lets the attempt whose outcome is missing take the caller's look-up, and its time in flight
-/// if that is longer.
+/// if that is longer. An attempt from before release 9 also takes the provider of that look-up.
 pub(super) fn take_callers_terms(cx: &mut Context, invoice: &mut InvoiceHandle, begin: &Begin<'_>) {
     let Some(attempt) = awaited_attempt(invoice) else {
         return;
@@ -35,10 +37,16 @@ pub(super) fn take_callers_terms(cx: &mut Context, invoice: &mut InvoiceHandle, 
     let is_longer = begin.caller.states_in_flight
         && in_flight_ms > attempt.in_flight_ms()
         && rule!(LongerTimeInFlightHolds);
-    if !brings_look_up && !is_longer {
+    let brings_provider = cx.has(Addition::ProvenLookUps)
+        && attempt.can_be_looked_up_by(begin.caller)
+        && attempt.extension.provider.is_none();
+    if !brings_look_up && !is_longer && !brings_provider {
         return;
     }
     let changed = invoice.change();
+    if brings_provider && let Some(extension) = changed.slot.extension_mut(number) {
+        *extension.provider = Some(begin.provider_name().cloned());
+    }
     if brings_look_up && let Some(extension) = changed.slot.extension_mut(number) {
         *extension.has_look_up = Some(());
     }
@@ -55,8 +63,8 @@ pub(super) fn take_callers_terms(cx: &mut Context, invoice: &mut InvoiceHandle, 
     update_own_review(cx, invoice);
 }
 
-/// Adds a ticket to a refusal whose attempt this caller can look up.
-pub(super) fn with_ticket(
+/// Adds a ticket of release 7 or 8 to a refusal whose attempt this caller can look up.
+pub(super) fn with_older_ticket(
     cx: &Context,
     invoice: &Invoice,
     caller: OwnCaller,
@@ -77,7 +85,7 @@ pub(super) fn with_ticket(
 
 /// Returns the own attempt whose outcome is missing: the unresolved one, or that of a payment
 /// which is pending again.
-fn awaited_attempt(invoice: &Invoice) -> Option<&Attempt> {
+pub(super) fn awaited_attempt(invoice: &Invoice) -> Option<&Attempt> {
     let of_pending = || invoice.attempt(invoice.awaited_payment()?.attempt?);
     let attempt = invoice.unresolved_attempt().or_else(of_pending);
     attempt.filter(|attempt| attempt.own().is_some())
@@ -102,7 +110,9 @@ fn ticket_for(invoice: &Invoice, attempt: &Attempt, asked_at: ClusterTime) -> Lo
 /// Whether the caller must look this attempt up before it may send its key again: once after
 /// each holder, and whenever "no payment" would end the attempt.
 pub(super) fn awaits_look_up(cx: &Context, attempt: &Attempt, caller: OwnCaller) -> bool {
-    let is_decisive = attempt.have_holders_ended() && cx.scalars.now >= attempt.in_flight_until();
+    let is_decisive = attempt.have_holders_ended()
+        && cx.scalars.now >= attempt.in_flight_until()
+        && is_believed(cx, attempt);
     attempt.can_be_looked_up_by(caller)
         && (attempt.extension.was_looked_up.is_none() || is_decisive)
 }
@@ -190,7 +200,9 @@ fn record_answer(
             Ok(())
         }
         LookUpAnswer::Failed { .. } | LookUpAnswer::NoPayment => {
-            record_no_payment(cx, invoice, asked_at)
+            // This ticket does not say who was asked.
+            let is_proven = !cx.has(Addition::ProvenLookUps);
+            record_no_payment(cx, invoice, asked_at, is_proven)
         }
     }
 }
@@ -219,11 +231,13 @@ fn report_of_look_up<'a>(
 }
 
 /// Takes the word of a look-up that the unresolved attempt has no payment. That ends the attempt
-/// only if no request can have been on its way when the look-up began.
-fn record_no_payment(
+/// only if no request can have been on its way when the look-up began. `is_proven`: the look-up
+/// is that of the attempt's provider, and has found a payment before.
+pub(super) fn record_no_payment(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
     asked_at: ClusterTime,
+    is_proven: bool,
 ) -> Result<(), Rejection> {
     if invoice.awaited_payment().is_some() && rule!(OnlyOutcomeEndsPending) {
         return Ok(());
@@ -231,12 +245,13 @@ fn record_no_payment(
     let attempt = invoice.require_unresolved_attempt()?;
     let number = Some(attempt.number);
     let is_late_enough = asked_at >= attempt.in_flight_until() || !rule!(LookUpWaitsForFlight);
-    if is_late_enough && (attempt.have_holders_ended() || !rule!(LookUpWaitsForHolders)) {
+    let have_ended = attempt.have_holders_ended() || !rule!(LookUpWaitsForHolders);
+    if is_late_enough && have_ended && is_proven {
         end_lost_attempt(cx, invoice, asked_at);
         return Ok(());
     }
     let is_free = invoice.phase == Phase::Ready && !invoice.is_leased();
-    let needs_person = is_late_enough && is_free && !may_continue(cx, attempt);
+    let needs_person = is_late_enough && !have_ended && is_free && !may_continue(cx, attempt);
     if attempt.extension.was_looked_up.is_none() {
         *invoice.attempt_extension().was_looked_up = Some(());
         let what = AuditEvent::LookedUpNone { counts: false };
@@ -250,7 +265,11 @@ fn record_no_payment(
 
 /// Ends the unresolved attempt because a look-up has found no payment. The third such attempt
 /// in a row is the last: a look-up that searches in the wrong place finds no payment either.
-fn end_lost_attempt(cx: &mut Context, invoice: &mut InvoiceHandle, asked_at: ClusterTime) {
+pub(super) fn end_lost_attempt(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    asked_at: ClusterTime,
+) {
     let attempt = invoice.unresolved_attempt();
     let number = attempt.map(|attempt| attempt.number);
     let was_lost = attempt.is_some_and(|attempt| {
@@ -280,7 +299,8 @@ fn end_lost_attempt(cx: &mut Context, invoice: &mut InvoiceHandle, asked_at: Clu
 }
 
 /// Notes a person's word that the provider has no payment which the look-ups have missed.
-/// A FAILED invoice stays FAILED. Changes nothing unless the ledger asks.
+/// A FAILED invoice stays FAILED. Also ends the alerts that name this invoice. Changes nothing
+/// unless the ledger asks.
 pub(crate) fn clear_lost_attempts(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
@@ -289,6 +309,7 @@ pub(crate) fn clear_lost_attempts(
         invoice.change().extension.lost_attempts = None;
         cx.audit_decision(&invoice.id, "a person has searched for missed payments");
     }
+    clear_warnings(cx, &invoice.id);
     invoice.status_reply()
 }
 

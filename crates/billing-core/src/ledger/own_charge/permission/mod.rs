@@ -5,13 +5,19 @@
 //!   builds its reply.
 //! - `unsent.rs` sends the key of a request again that was not sent.
 //! - `finish.rs` records the holder's outcome, and `charged.rs` its payment.
-//! - `look_up.rs` asks for a look-up, and decides what its answer proves.
+//! - `tickets.rs` asks for a look-up, `search.rs` takes its answer, and `found.rs` records each
+//!   status in it. `look_up.rs` decides what "no payment" proves, and `proof.rs` which look-up is
+//!   believed. See docs/internals/look-ups.md.
 
 pub(super) mod begin;
 mod charged;
 pub(super) mod debt;
 pub(super) mod finish;
+mod found;
 pub(super) mod look_up;
+pub(super) mod proof;
 mod refusals;
 pub(super) mod request;
+pub(super) mod search;
+mod tickets;
 pub(super) mod unsent;

@@ -171,6 +171,8 @@ fn lasting_cause(begin: &Begin<'_>, state: &OwnChargeState) -> Option<BeginRefus
         }),
         OwnChargeState::OtherDebt { .. } => Some(BeginRefusal::OtherDebt(begin.debt.clone())),
         OwnChargeState::Paused(_) | OwnChargeState::Withheld { .. } => Some(BeginRefusal::Paused),
+        OwnChargeState::Search { state, .. } => matches!(**state, OwnChargeState::NotBefore { .. })
+            .then_some(BeginRefusal::LookUpUnanswered),
         OwnChargeState::WithTotal { .. }
         | OwnChargeState::WithNextCall { .. }
         | OwnChargeState::Paid { .. }

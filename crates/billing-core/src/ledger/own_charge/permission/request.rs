@@ -45,6 +45,10 @@ impl<'a> Begin<'a> {
         }
     }
 
+    pub(super) fn provider_name(&self) -> Option<&'a ProviderId> {
+        self.provider.map(|(name, _)| name)
+    }
+
     /// Returns the token of the lease that the caller has acquired before, or NONE.
     pub(super) fn token(&self) -> FencingToken {
         match self.lease {

@@ -131,6 +131,21 @@ impl Payment {
         self.history.iter().filter_map(|(at, _)| self.as_of(*at))
     }
 
+    /// The stages that a list of the provider shows: the present status, and the newest success,
+    /// return, refund and reversal.
+    pub fn listed_stages(&self) -> Vec<Payment> {
+        let mut listed: Vec<Payment> = Vec::new();
+        for stage in self.stages() {
+            let status = stage.status();
+            listed.retain(|earlier| {
+                let earlier = earlier.status();
+                earlier != status && (earlier == Status::Succeeded || earlier.is_about_money_back())
+            });
+            listed.push(stage);
+        }
+        listed
+    }
+
     /// The payment as it was at this time. None: it did not exist yet.
     fn as_of(&self, time: Duration) -> Option<Payment> {
         let mut earlier = self.clone();
@@ -242,6 +257,14 @@ impl Books {
         payments.find(|payment| payment.status().is_paid())
     }
 
+    /// All payments as they were `lag` ago.
+    pub fn payments_ago(&self, lag: Duration) -> impl Iterator<Item = Payment> {
+        let time = self.record.now().checked_sub(lag);
+        self.payments
+            .iter()
+            .filter_map(move |payment| payment.as_of(time?))
+    }
+
     /// Searches the books as they were `lag` ago, by a request's text or else by the invoice.
     /// Prefers a payment that is pending or paid, then the one with `asked_id`, and then the newest.
     pub fn search(
@@ -250,11 +273,8 @@ impl Books {
         asked_id: Option<&str>,
         lag: Duration,
     ) -> Option<Payment> {
-        let time = self.record.now().checked_sub(lag)?;
-        self.payments
-            .iter()
+        self.payments_ago(lag)
             .filter(|payment| text.is_none_or(|text| payment.request.text == text))
-            .filter_map(|payment| payment.as_of(time))
             .max_by_key(|payment| (payment.status().is_live(), asked_id == Some(&payment.id)))
     }
 }

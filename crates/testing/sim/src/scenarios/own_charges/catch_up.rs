@@ -72,11 +72,11 @@ fn keep_refusal<T>(answer: Result<T, Failure>) -> Result<Result<T, Rejection>, F
 pub struct Export(Vec<Payment>);
 
 impl Export {
-    /// Exports all payments, because a run is shorter than the manual's 30 days.
-    pub fn take(company: &Company) -> Export {
+    /// Exports all payments of these invoices, because a run is shorter than the manual's 30 days.
+    pub fn take(company: &Company, debts: &[Debt]) -> Export {
         let mut payments = Vec::new();
-        for debt in company.debts() {
-            payments.extend_from_slice(company.provider.books(&debt).payments());
+        for debt in debts {
+            payments.extend_from_slice(company.provider.books(debt).payments());
         }
         Export(payments)
     }

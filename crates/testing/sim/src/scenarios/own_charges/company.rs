@@ -2,6 +2,7 @@
 //! about its charge functions. Knows nothing of the ledger's state.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use billing_client::{OwnCharge, Permission};
@@ -46,13 +47,13 @@ pub struct FunctionCall {
     pub token: u64,
     pub amount: u64,
     pub is_continued: bool,
-    pub sends_reference: bool,
+    pub setup: Setup,
     /// When the instance called the block, which was before its Begin.
     pub asked_at: Duration,
     pub entered_at: Duration,
-    /// None: the function still runs, so it may still send.
+    /// None: the function or a task that it has started still runs, so it may still send.
     pub ended_at: Option<Duration>,
-    /// When the ledger has confirmed the report of the function's result.
+    /// When the ledger has confirmed a report which says that the request is over.
     pub reported_at: Option<Duration>,
 }
 
@@ -121,10 +122,10 @@ impl Company {
         self.note(format_args!("the application is stopped: {is_stopped}"));
     }
 
-    pub fn issue_invoice(&self, world: &World) -> Debt {
+    /// Issues the invoice that `draw` returns for the next number.
+    pub fn issue_invoice(&self, draw: impl FnOnce(u64) -> Debt) -> Debt {
         let mut state = self.state.lock();
-        let number = state.debts.len() as u64 + 1;
-        let debt = Debt::draw(number, &world.random, world.guarantees.clocks_keep_drift);
+        let debt = draw(state.debts.len() as u64 + 1);
         self.record.note(format_args!("issued: {debt:?}"));
         self.provider.open_account(&debt);
         state.issued_at.insert(debt.id.clone(), self.record.now());
@@ -222,31 +223,31 @@ impl Company {
 
     /// Notes that the charge function runs until the result is dropped.
     pub fn enter_function(
-        &self,
+        self: &Arc<Company>,
         debt: &Debt,
         setup: &Setup,
         permission: &Permission,
         asked_at: Duration,
-    ) -> RunningFunction<'_> {
+    ) -> RunningFunction {
         let mut state = self.state.lock();
         state.calls.push(FunctionCall {
             invoice: debt.id.clone(),
             token: permission.token().0,
             amount: permission.amount_minor().cast_unsigned(),
             is_continued: permission.is_continued(),
-            sends_reference: setup.sends_reference,
+            setup: *setup,
             asked_at,
             entered_at: self.record.now(),
             ended_at: None,
             reported_at: None,
         });
         RunningFunction {
-            company: self,
+            company: self.clone(),
             position: state.calls.len() - 1,
         }
     }
 
-    /// Notes that the ledger has confirmed the report of the function with this token.
+    /// Notes that the ledger has confirmed that the request with this token is over.
     pub fn note_reported(&self, token: u64) {
         let mut state = self.state.lock();
         if let Some(call) = state.calls.iter_mut().find(|call| call.token == token) {
@@ -331,12 +332,12 @@ impl Company {
 }
 
 /// Notes the end of a charge function, also after a cancellation, a panic or a kill.
-pub struct RunningFunction<'a> {
-    company: &'a Company,
+pub struct RunningFunction {
+    company: Arc<Company>,
     position: usize,
 }
 
-impl Drop for RunningFunction<'_> {
+impl Drop for RunningFunction {
     fn drop(&mut self) {
         let now = self.company.record.now();
         self.company.state.lock().calls[self.position].ended_at = Some(now);

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use super::books::Keys;
-use super::setup::{IN_FLIGHT_MIN, Search, Setup};
+use super::setup::{IN_FLIGHT_MIN, PROVIDER, Search, Setup, UNSEARCHED_PROVIDER};
+use super::stage::PLAIN;
 use crate::profile::KEY_RETENTION;
 use crate::random::SeededRandom;
 
@@ -27,7 +28,7 @@ pub enum Method {
 }
 
 /// A payment that the customer has made without the application. The ledger hears of it before the
-/// invoice's first Begin.
+/// invoice's first Begin, unless each look-up returns a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EarlyPayment {
     AtCheckout,
@@ -82,6 +83,8 @@ pub struct Debt {
     pub learns_ids: bool,
     /// The instances wait as `call_again_in` says. Otherwise they call every few seconds.
     pub follows_advice: bool,
+    /// The instances call once more for a paid invoice, so that its payment is checked.
+    pub calls_for_check: bool,
     pub keys: Keys,
     /// How far the provider's search lags.
     pub lag: Duration,
@@ -102,7 +105,8 @@ impl Debt {
             2..7 => Method::Card,
             _ => Method::Debit,
         };
-        let mut setups = draw_setups(random);
+        let date_step_ms = random.one_of(&[1, 1, 5_000]);
+        let mut setups = draw_setups(random, date_step_ms);
         if !clocks_keep_drift {
             for setup in &mut setups {
                 setup.look_up = None;
@@ -110,7 +114,9 @@ impl Debt {
             }
         }
         let all_look_up = setups.iter().all(|setup| {
-            setup.look_up.is_some() && setup.sends_reference == setups[0].sends_reference
+            setup.look_up.is_some_and(|search| search != Search::Blind)
+                && setup.sends_reference == setups[0].sends_reference
+                && setup.provider == setups[0].provider
         });
         let all_have_keys = setups.iter().all(|setup| setup.keys_honoured.is_some());
         let after = random.between_ms(0, 8_000);
@@ -129,8 +135,10 @@ impl Debt {
             2 => Some(EarlyPayment::OldAndRefunded),
             _ => None,
         };
-        // A debit needs a webhook or a look-up under its own id, and only an attempt has a look-up.
-        let needs_webhooks = early_payment.is_some() || (method == Method::Debit && !all_look_up);
+        // A debit needs a webhook or a look-up under its own id, and only a list shows a payment
+        // without an attempt.
+        let needs_webhooks = (early_payment.is_some() && !setups.iter().all(Setup::lists))
+            || (method == Method::Debit && !all_look_up);
         Debt {
             // With a fixed width, no key is a part of another one.
             id: format!("inv-{number:03}"),
@@ -143,12 +151,13 @@ impl Debt {
             has_retrying_library: all_look_up && all_have_keys && !has_fee && random.below(3) > 0,
             learns_ids: random.below(5) > 0,
             follows_advice: random.below(3) == 0,
+            calls_for_check: random.below(2) == 0,
             keys: Keys {
                 kept_for: KEY_RETENTION,
                 store_declines: random.below(2) == 0,
             },
             lag: random.between_ms(0, LAG_MS_MAX),
-            date_step_ms: random.one_of(&[1, 1, 5_000]),
+            date_step_ms,
             webhooks: Webhooks {
                 only_money_back: !needs_webhooks && random.below(2) == 0,
                 have_dates: random.below(3) > 0,
@@ -161,6 +170,30 @@ impl Debt {
             answerer: random.one_of(&[Answerer::Application, Answerer::Operator]),
             is_answered_during_faults: random.below(2) == 0,
         }
+    }
+
+    /// An invoice with a good card and a search without a lag. Its payment proves the look-up of
+    /// this provider.
+    pub fn for_proof(number: u64, random: &SeededRandom, provider: Option<&'static str>) -> Debt {
+        let setup = Setup {
+            provider,
+            look_up: Some(Search::ByAttempt),
+            ..PLAIN
+        };
+        Debt {
+            change: None,
+            method: Method::Card,
+            early_payment: None,
+            setups: [setup; 3],
+            has_retrying_library: false,
+            lag: Duration::ZERO,
+            ..Debt::draw(number, random, true)
+        }
+    }
+
+    /// Whether the look-up of each instance returns a list.
+    pub fn is_always_listed(&self) -> bool {
+        self.setups.iter().all(Setup::lists)
     }
 
     /// Whether the operator may present a debit again at the provider. The ledger hears of that
@@ -184,20 +217,35 @@ impl Debt {
 }
 
 /// The instances agree for two invoices in three. They differ for the third, as during a rollout.
-fn draw_setups(random: &SeededRandom) -> [Setup; 3] {
-    if random.below(3) == 0 {
-        std::array::from_fn(|_| draw_setup(random))
+/// A blind look-up has a provider of its own, because another look-up's proof would count for it.
+fn draw_setups(random: &SeededRandom, date_step_ms: u64) -> [Setup; 3] {
+    let mut setups = if random.below(3) == 0 {
+        std::array::from_fn(|_| draw_setup(random, date_step_ms))
     } else {
-        [draw_setup(random); 3]
+        [draw_setup(random, date_step_ms); 3]
+    };
+    match random.below(10) {
+        0 => {
+            for setup in &mut setups {
+                setup.provider = Some(UNSEARCHED_PROVIDER);
+                setup.look_up = setup.look_up.and(Some(Search::Blind));
+            }
+        }
+        1 | 2 => setups.iter_mut().for_each(|setup| setup.provider = None),
+        // The first instance is an older program.
+        3 => setups[0].provider = None,
+        _ => {}
     }
+    setups
 }
 
-fn draw_setup(random: &SeededRandom) -> Setup {
-    let look_up = match random.below(6) {
+fn draw_setup(random: &SeededRandom, date_step_ms: u64) -> Setup {
+    let look_up = match random.below(8) {
         0 | 1 => None,
         2 => Some(Search::ByAttempt),
         3 => Some(Search::ByInvoice),
-        _ => Some(Search::WithMoneyBack),
+        4 | 5 => Some(Search::WithMoneyBack),
+        _ => Some(Search::List { date_step_ms }),
     };
     let has_keys = random.below(2) == 0;
     let in_flight = match look_up {
@@ -207,6 +255,7 @@ fn draw_setup(random: &SeededRandom) -> Setup {
         None => IN_FLIGHT_MIN,
     };
     Setup {
+        provider: Some(PROVIDER),
         look_up,
         keys_honoured: has_keys.then_some(KEYS_HONOURED),
         sends_reference: random.below(2) == 0,

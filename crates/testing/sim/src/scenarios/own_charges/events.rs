@@ -36,6 +36,8 @@ events! {
         FunctionFailed,
         FunctionPanicked,
         FunctionCancelled,
+        RequestLeftLate,
+        NoAnswer,
         NotSent,
         LibraryHidRequest,
         KeyKept,
@@ -63,7 +65,12 @@ events! {
         LookUpFoundFinalFailure,
         LookUpFoundReturn,
         LookUpFoundRefund,
+        LookUpListed,
+        LookUpLagged,
+        LookUpWasBlind,
         LookUpEndedAttempt,
+        CheckMissedPayment,
+        ListedAfterADay,
         ListedAfterFaults,
         ApplicationFoundCharge,
         ApplicationFoundNothing,
@@ -97,6 +104,8 @@ events! {
         RunningDebitLost,
         ReturnLost,
         OpenAttemptRestored,
+        LeftToList,
+        LeftToSearchByReference,
         LateFeeWaived,
         PermittedAfterRestore,
     }
@@ -165,6 +174,7 @@ impl Events {
                     .contains(&record.key)
                     .then_some(Event::UnknownAfterNotCharged),
                 AuditEvent::LookedUpNone { counts: true } => Some(Event::LookUpEndedAttempt),
+                _ if is_miss(seen) => Some(Event::CheckMissedPayment),
                 _ => None,
             };
             if let Some((event, invoice)) = event.zip(record.invoice.as_ref()) {
@@ -180,4 +190,12 @@ impl Events {
             self.record.note(format_args!("counted {event:?}: {count}"));
         }
     }
+}
+
+/// Whether the record says that a check has missed its payment.
+pub fn is_miss(seen: &SeenRecord) -> bool {
+    matches!(
+        &seen.record.what,
+        AuditEvent::Postponed { reason } if reason.as_str().contains("has missed the payment")
+    )
 }

@@ -1,6 +1,7 @@
 //! One instance of the application. It calls the client's block for every invoice until that is
 //! paid, passes webhooks on, and leaves every decision to the ledger. During the faults, its charge
-//! function also fails, panics, stalls, and is cancelled or killed, and its look-up fails or is slow.
+//! function also fails, panics, stalls, is cancelled or killed, and leaves its request to a task. Its
+//! look-up then fails or is slow.
 
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::rc::Rc;
@@ -18,13 +19,13 @@ use futures::FutureExt;
 
 use super::answers;
 use super::books::Request;
-use super::company::{Company, Mishap, Phase};
+use super::company::{Company, Mishap, Phase, RunningFunction};
 use super::debt::{Change, Debt};
 use super::events::Event;
 use super::lost_replies::LossyNet;
 use super::provider::Delivery;
 use super::setup::{
-    Fallible, PROVIDER, Setup, TTL, failure, named_outcome_of, not_sent, outcome_of,
+    Fallible, Search, Setup, TTL, failure, named_outcome_of, no_answer, not_sent, outcome_of,
 };
 use crate::machines::{DRIFT_DECLARED, Machine, endpoints};
 
@@ -82,8 +83,6 @@ impl Instance {
             holder: format!("{}/{number}", self.machine.name),
             machine: self.machine.clone(),
             company: self.company.clone(),
-            // The first instance is an older program, as during a rollout.
-            names_provider: self.position > 0,
             client,
             net,
         });
@@ -109,7 +108,6 @@ struct Process {
     holder: String,
     machine: Machine,
     company: Arc<Company>,
-    names_provider: bool,
     client: Client,
     net: LossyNet,
 }
@@ -194,10 +192,10 @@ impl Process {
 
     async fn collect(self: Rc<Process>, debt: Debt, setup: Setup) {
         let clock = &self.machine.clock;
-        // The application reports a payment from elsewhere before it asks for the invoice.
-        while debt.early_payment.is_some() && !self.company.provider.is_announced(&debt) {
+        while debt.early_payment.is_some() && !self.shows_early_payment(&debt) {
             clock.sleep(SCAN_EVERY).await;
         }
+        let mut wants_check = debt.calls_for_check && setup.look_up.is_some();
         let mut pause = self.machine.random.between_ms(0, 300);
         loop {
             clock.sleep(pause).await;
@@ -229,10 +227,22 @@ impl Process {
                     clock.sleep(pause).await;
                 }
             };
-            match result.call_again_in() {
+            let check_in =
+                (result.is_paid() && std::mem::take(&mut wants_check)).then_some(setup.in_flight);
+            match result.call_again_in().or(check_in) {
                 Some(wait) => within(clock, wait, changed).await.unwrap_or_default(),
                 None => changed.await,
             }
+        }
+    }
+
+    /// Whether the ledger can know the payment from elsewhere: each look-up lists it, or the
+    /// application has reported it.
+    fn shows_early_payment(&self, debt: &Debt) -> bool {
+        if debt.is_always_listed() {
+            self.company.is_older(debt, debt.lag)
+        } else {
+            self.company.provider.is_announced(debt)
         }
     }
 
@@ -256,23 +266,20 @@ impl Process {
     async fn call_block(&self, call: &Call<'_>) -> Option<ChargeResult> {
         let debt = call.debt;
         let mut charge = self.company.charge_of(debt, &call.setup, call.has_fee);
-        if self.names_provider {
-            charge = charge.provider(PROVIDER);
-        }
         let lease = self.maybe_acquire(debt).await;
         if let Some(lease) = &lease {
             charge = charge.under_lease(lease.token());
         }
-        let mut token = None;
+        let mut ended_token = None;
         let mut is_in_function = false;
         let send = async |permission: Permission| {
             if lease.is_some() {
                 self.count(Event::PermissionUnderAcquiredLease, debt);
             }
-            token = Some(permission.token().0);
             is_in_function = true;
             let returned = self.charge(call, &permission).await;
             is_in_function = false;
+            ended_token = returned.is_ok().then(|| permission.token().0);
             returned
         };
         let block = async {
@@ -298,7 +305,7 @@ impl Process {
             self.count(Event::FunctionCancelled, debt);
         }
         let result = ended?.ok()?.ok()?;
-        if let Some(token) = token {
+        if let Some(token) = ended_token {
             self.company.note_reported(token);
         }
         Some(result)
@@ -323,6 +330,11 @@ impl Process {
         }
         let books = self.company.provider.books(debt);
         let found = call.setup.search(&books, &asked, debt.lag);
+        if call.setup.look_up == Some(Search::Blind) && books.paid().is_some() {
+            self.count(Event::LookUpWasBlind, debt);
+        } else if found != call.setup.search(&books, &asked, Duration::ZERO) {
+            self.count(Event::LookUpLagged, debt);
+        }
         let holder = &self.holder;
         let name = asked.key().or(asked.reference()).unwrap_or_default();
         self.company
@@ -343,6 +355,7 @@ impl Process {
                 self.count(Event::LookUpFoundFinalFailure, debt);
             }
             LookUpOutcome::Failed { .. } => self.count(Event::LookUpFoundFailure, debt),
+            LookUpOutcome::All(all) if all.len() > 1 => self.count(Event::LookUpListed, debt),
             _ => {}
         }
         Ok(found)
@@ -353,7 +366,7 @@ impl Process {
         let debt = call.debt;
         let key = permission.key();
         let request = call.setup.request(permission);
-        let _running = self
+        let running = self
             .company
             .enter_function(debt, &call.setup, permission, call.asked_at);
         let holder = &self.holder;
@@ -364,7 +377,11 @@ impl Process {
             self.count(Event::PermissionFromRepeatedBegin, debt);
         }
         self.maybe_fail(debt)?;
-        let outcome = self.send(call, permission, request).await?;
+        if self.happens(FAULT_ONE_IN) {
+            self.send_late(call, request, running);
+            return Err("the task has not answered in time".into());
+        }
+        let outcome = self.send(call, permission, request).await;
         self.company
             .note(format_args!("{holder} has for {key}: {outcome:?}"));
         self.maybe_fail(debt)?;
@@ -390,6 +407,7 @@ impl Process {
             ChargeOutcome::Declined { .. } => self.count(Event::Declined, debt),
             ChargeOutcome::PaymentFailed { .. } => self.count(Event::DeclineNamedPayment, debt),
             ChargeOutcome::NotSent { .. } => self.count(Event::NotSent, debt),
+            ChargeOutcome::NoAnswer(_) => self.count(Event::NoAnswer, debt),
             _ => {}
         }
         Ok(outcome)
@@ -401,18 +419,18 @@ impl Process {
         call: &Call<'_>,
         permission: &Permission,
         request: Request,
-    ) -> Fallible<ChargeOutcome> {
+    ) -> ChargeOutcome {
         let debt = call.debt;
         let provider = &self.company.provider;
         if self.happens(FAULT_ONE_IN) || !permission.may_send() {
-            return Ok(not_sent("no connection in time"));
+            return not_sent("no connection in time");
         }
         if self.happens(FAULT_ONE_IN) {
             let checked_at = self.machine.clock.boottime();
             self.suffer(Mishap::Stopped).await;
             let stall = self.machine.clock.boottime().since(checked_at);
             if call.setup.keys_honoured.is_some() && stall > STALL_WITH_KEYS_MAX {
-                return Ok(not_sent("stalled"));
+                return not_sent("stalled");
             }
             if !permission.may_send() {
                 self.count(Event::SentAfterWindow, debt);
@@ -424,14 +442,34 @@ impl Process {
         self.machine.clock.sleep(on_its_way).await;
         if response.is_err() && debt.has_retrying_library {
             self.count(Event::LibraryHidRequest, debt);
-            return Ok(not_sent("the last retry has found no connection"));
+            return not_sent("the last retry has found no connection");
         }
         self.machine.record.sent(&self.holder, permission.key());
-        let payment = response?;
-        if debt.learns_ids {
-            return Ok(named_outcome_of(&payment));
+        match response {
+            Ok(payment) if debt.learns_ids => named_outcome_of(&payment),
+            Ok(payment) => outcome_of(&payment),
+            Err(_) => no_answer(),
         }
-        Ok(outcome_of(&payment))
+    }
+
+    /// Starts a task that sends the request after the function has ended, unless the process dies
+    /// first. Without keys, that may be long after the time in flight.
+    fn send_late(&self, call: &Call<'_>, request: Request, running: RunningFunction) {
+        let has_keys = call.setup.keys_honoured.is_some();
+        let latest_ms = if has_keys { 3_000 } else { 25_000 };
+        let delay = self.machine.random.between_ms(500, latest_ms);
+        let debt = call.debt.clone();
+        let company = self.company.clone();
+        let clock = self.machine.clock.clone();
+        let started_at = clock.boottime();
+        tokio::task::spawn_local(async move {
+            clock.sleep(delay).await;
+            if !has_keys || clock.boottime().since(started_at) <= STALL_WITH_KEYS_MAX {
+                company.count(Event::RequestLeftLate, &debt);
+                drop(company.provider.send(&debt, request));
+            }
+            drop(running);
+        });
     }
 
     /// Now and then returns an error or panics, as a bug in the application would.

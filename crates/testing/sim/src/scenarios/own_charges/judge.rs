@@ -7,14 +7,15 @@ use std::time::Duration;
 use anyhow::Result;
 use billing_client::v1::{self, CollectionCase, InvoiceStatus};
 use billing_core::AuditEvent;
+use billing_core::limits::STALLED_AFTER_MS;
 
 use super::answers::{is_of, list};
 use super::books::{Books, Status};
 use super::company::{Company, FunctionCall};
 use super::debt::{Change, Debt, FEE};
-use super::events::Event;
+use super::events::{Event, is_miss};
 use super::questions::names;
-use super::setup::{SEND_WINDOW, Search};
+use super::setup::{SEND_WINDOW, Search, Setup, UNSEARCHED_PROVIDER};
 use crate::properties::broken;
 use crate::replay::SeenRecord;
 use crate::scenarios::steps::insist;
@@ -86,12 +87,15 @@ pub fn check_one_charge(company: &Company) -> Result<()> {
 
 /// The properties `paid_or_listed` and `needs_no_person`: without any answer, each invoice becomes
 /// PAID or is listed for a person. It is not listed for an outcome that a look-up can settle.
+///
+/// Only an attempt that no look-up with a proof can end may wait unlisted, and only for a day.
 pub fn check_paid_or_listed(world: &mut World, company: &Company) -> Result<()> {
+    const PROPERTY: &str = "paid_or_listed";
     let unmet = |world: &World, debt: &Debt, verdict: &Verdict| {
         if verdict.is_paid() || verdict.is_cancelled(debt) {
             None
         } else if !verdict.needs_person() {
-            Some("paid_or_listed")
+            Some(PROPERTY)
         } else if let Some(attempt) = &verdict.invoice.open_attempt
             && settles_by_itself(world, company, debt, &attempt.idempotency_key)
         {
@@ -100,7 +104,26 @@ pub fn check_paid_or_listed(world: &mut World, company: &Company) -> Result<()> 
             None
         }
     };
-    for (debt, verdict) in wait_for_all(world, company, "paid_or_listed", unmet)? {
+    let waits = |world: &World, debt: &Debt, verdict: &Verdict| {
+        !verdict.is_listed && lacks_believed_look_up(world, company, debt, verdict)
+    };
+    let mut verdicts = wait_for_all(world, company, PROPERTY, |world, debt, verdict| {
+        unmet(world, debt, verdict).filter(|_| !waits(world, debt, verdict))
+    })?;
+    check_misses_are_true(world, company)?;
+    let waiting: Vec<Debt> = verdicts
+        .iter()
+        .filter(|(debt, verdict)| waits(world, debt, verdict))
+        .map(|(debt, _)| debt.clone())
+        .collect();
+    if !waiting.is_empty() {
+        world.skip(Duration::from_millis(STALLED_AFTER_MS))?;
+        verdicts = wait_for_all(world, company, PROPERTY, unmet)?;
+    }
+    for (debt, verdict) in verdicts {
+        if verdict.is_listed && waiting.iter().any(|waited| waited.id == debt.id) {
+            company.count(Event::ListedAfterADay, &debt);
+        }
         let books = company.provider.books(&debt);
         check_books(&books, &verdict, History::of(company, &debt))?;
         check_change_is_told(company, &debt, &books, &verdict)?;
@@ -110,6 +133,79 @@ pub fn check_paid_or_listed(world: &mut World, company: &Company) -> Result<()> 
         }
     }
     check_returns_wait(world, company)
+}
+
+/// Whether the invoice has an open attempt whose "no payment" no instance can prove.
+fn lacks_believed_look_up(
+    world: &World,
+    company: &Company,
+    debt: &Debt,
+    verdict: &Verdict,
+) -> bool {
+    let Some(attempt) = &verdict.invoice.open_attempt else {
+        return false;
+    };
+    let is_of_attempt = |seen: &&SeenRecord| {
+        let key = seen.record.key.as_ref();
+        key.is_some_and(|key| key.to_string() == attempt.idempotency_key)
+    };
+    let calls = company.calls();
+    let holder = permissions(world, &debt.id)
+        .filter(is_of_attempt)
+        .find_map(|seen| calls.iter().find(|call| call.token == seen.record.token.0));
+    // A permission that has reached no function can be that of any instance.
+    let setups = holder.map_or(debt.setups.to_vec(), |call| vec![call.setup]);
+    setups
+        .iter()
+        .any(|holder| believed_searches(world, company, debt, holder).is_empty())
+}
+
+/// Returns the look-ups whose "no payment" counts for an attempt of `holder`: they name its provider,
+/// and search for what it sends. A blind look-up has no proof, and a miss withdraws one.
+fn believed_searches(world: &World, company: &Company, debt: &Debt, holder: &Setup) -> Vec<Search> {
+    let mut missed = missed_debts(world, company).into_iter();
+    if holder.provider == Some(UNSEARCHED_PROVIDER)
+        || missed.any(|debt| {
+            debt.setups
+                .iter()
+                .any(|setup| setup.provider == holder.provider)
+        })
+    {
+        return Vec::new();
+    }
+    debt.setups
+        .iter()
+        .filter(|setup| {
+            setup.provider == holder.provider && setup.sends_reference == holder.sends_reference
+        })
+        .filter_map(|setup| setup.look_up)
+        .collect()
+}
+
+/// The invoices whose check has missed a payment, by the audit log.
+fn missed_debts(world: &World, company: &Company) -> Vec<Debt> {
+    let misses: Vec<&SeenRecord> = world
+        .records()
+        .iter()
+        .filter(|seen| is_miss(seen))
+        .collect();
+    let mut debts = company.debts();
+    debts.retain(|debt| misses.iter().any(|seen| seen.is_of(&debt.id)));
+    debts
+}
+
+/// The property `miss_is_true`: only a blind look-up misses a payment. A miss stops the look-ups of a
+/// whole provider, and the judge then demands less.
+fn check_misses_are_true(world: &World, company: &Company) -> Result<()> {
+    let mut missed = missed_debts(world, company).into_iter();
+    match missed.find(|debt| debt.setups[0].provider != Some(UNSEARCHED_PROVIDER)) {
+        Some(debt) => {
+            let books = company.provider.books(&debt);
+            let what = format!("a check has missed one of {:?}", books.payments());
+            Err(broken("miss_is_true", Some(&debt.id), what))
+        }
+        None => Ok(()),
+    }
 }
 
 /// A part of `paid_or_listed`: the customer lacks the money of a failed refund, which needs a person.
@@ -157,8 +253,9 @@ fn check_change_is_told(
     }
 }
 
-/// Whether the attempt with this key needs no person: each holder of the invoice has reported, an
-/// instance can look each attempt up, and no bank has returned money, which needs a person anyway.
+/// Whether the attempt with this key needs no person: each holder of the invoice has reported that
+/// its request is over, an instance has a believed look-up for each attempt, and no bank has returned
+/// money, which needs a person anyway.
 fn settles_by_itself(world: &World, company: &Company, debt: &Debt, key: &str) -> bool {
     let calls = company.calls();
     let books = company.provider.books(debt);
@@ -169,13 +266,13 @@ fn settles_by_itself(world: &World, company: &Company, debt: &Debt, key: &str) -
     let is_settled_by_look_up = |permission: &SeenRecord| {
         let token = permission.record.token.0;
         calls.iter().any(|call| {
-            let can_look_up = debt.setups.iter().any(|setup| {
-                setup.look_up.is_some_and(sees_attempt)
-                    && setup.sends_reference == call.sends_reference
-            });
             // A restore may have lost the report.
             let is_reported = call.reported_at.is_some_and(|at| !forgotten.heard_at(at));
-            call.token == token && is_reported && can_look_up
+            call.token == token
+                && is_reported
+                && believed_searches(world, company, debt, &call.setup)
+                    .into_iter()
+                    .any(sees_attempt)
         })
     };
     let mut payments = books.payments().iter();

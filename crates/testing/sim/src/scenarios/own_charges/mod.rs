@@ -23,6 +23,7 @@ pub mod outage;
 mod provider;
 mod questions;
 pub mod restores;
+pub mod rollback;
 mod setup;
 mod stage;
 pub mod stories;
@@ -42,11 +43,12 @@ use crate::profile::Provider;
 use crate::random::SeededRandom;
 use crate::world::{World, WorldSettings};
 use company::{Company, Mishap, Phase};
+use debt::Debt;
 use events::Event;
 use holders::HolderFaults;
 use instance::Instance;
 use provider::ADVANCE_EVERY;
-use setup::{IN_FLIGHT_MIN, SEND_WINDOW};
+use setup::{IN_FLIGHT_MIN, PROVIDER, SEND_WINDOW};
 
 const INSTANCES: [&str; 3] = ["app-1", "app-2", "app-3"];
 /// There are no workers here, the only operator is the one in `answers`, and the provider draws its
@@ -137,7 +139,9 @@ struct Business {
 impl Load for Business {
     fn advance(&mut self, world: &mut World, faults: &mut Faults) -> Result<()> {
         if world.elapsed() >= self.invoice_at && !self.company.is_stopped() {
-            let debt = self.company.issue_invoice(world);
+            let clocks_keep_drift = world.guarantees.clocks_keep_drift;
+            let draw = |number| Debt::draw(number, &world.random, clocks_keep_drift);
+            let debt = self.company.issue_invoice(draw);
             world.invoices.insert(debt.id, debt.amount);
             self.invoice_at = world.elapsed() + world.random.between_ms(100, 2_500);
         }
@@ -181,6 +185,10 @@ fn end(world: &mut World, mut faulty: FaultyPhase<Business>, counted: &[Event]) 
     judge::check_one_charge(&company)?;
     holders::wait_for_grant(world)?;
     rest_callers(world);
+    // The judge can then demand that the look-ups of these providers are believed.
+    for provider in [None, Some(PROVIDER)] {
+        company.issue_invoice(|number| Debt::for_proof(number, &world.random, provider));
+    }
     judge::check_paid_or_listed(world, &company)?;
     company.set_phase(Phase::Answers);
     judge::check_list_finished(world, &company)?;

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use super::INSTANCES;
 use super::books::{Books, Request, Status};
 use super::setup::{
-    Fallible, IN_FLIGHT_MIN, PROVIDER, RETRY_IN, SEND_WINDOW, Search, Setup, outcome_of,
+    Fallible, IN_FLIGHT_MIN, PROVIDER, RETRY_IN, SEND_WINDOW, Search, Setup, no_answer, outcome_of,
 };
 use super::stage::{AMOUNT, KEYS, PLAIN};
 use crate::machines::{DRIFT_DECLARED, Machine, endpoints};
@@ -38,6 +38,7 @@ const PROBE_WAIT_MIN: Duration = Duration::from_secs(2);
 const RUN_ENDS_WITHIN: Duration = Duration::from_secs(120);
 /// The provider honours no keys, so only a look-up frees an invoice whose outcome is unknown.
 const SETUP: Setup = Setup {
+    provider: Some(PROVIDER),
     look_up: Some(Search::ByAttempt),
     ..PLAIN
 };
@@ -175,27 +176,27 @@ impl OutageProvider {
     /// Charges the customer, unless the provider is down.
     fn receive(&mut self, invoice: &str, request: Request) -> Fallible<ChargeOutcome> {
         if self.down_since.is_some() {
-            return self.leave_unanswered(&request.key);
+            return Ok(self.leave_unanswered(&request.key));
         }
         let books = self.books.get_mut(invoice).ok_or("no such invoice")?;
         Ok(outcome_of(&books.create(request, Status::Succeeded)))
     }
 
     /// Answers a request that it has charged, unless the outage has broken the connection.
-    fn respond(&mut self, key: &str, outcome: ChargeOutcome) -> Fallible<ChargeOutcome> {
+    fn respond(&mut self, key: &str, outcome: ChargeOutcome) -> ChargeOutcome {
         if self.down_since.is_some() {
             if !self.drains {
                 return self.leave_unanswered(key);
             }
             self.late_answers += 1;
         }
-        Ok(outcome)
+        outcome
     }
 
-    fn leave_unanswered(&mut self, key: &str) -> Fallible<ChargeOutcome> {
+    fn leave_unanswered(&mut self, key: &str) -> ChargeOutcome {
         self.record.note(format_args!("no answer for {key}"));
         self.unanswered.insert(key.to_owned());
-        Err("the provider is down".into())
+        no_answer()
     }
 }
 
@@ -237,7 +238,7 @@ impl Instance {
 
     /// Calls the block once. Returns the invoice with its wait, unless it is paid.
     async fn call(&self, client: &Client, invoice: String) -> Option<(String, Duration)> {
-        let charge = SETUP.charge(&invoice, AMOUNT).provider(PROVIDER);
+        let charge = SETUP.charge(&invoice, AMOUNT);
         let send = |permission| self.send(&invoice, permission);
         // The search works during the outage, and must not end it.
         let look_up = async |asked| {
@@ -259,6 +260,6 @@ impl Instance {
         let outcome = self.provider.lock().receive(invoice, request)?;
         let takes = self.machine.random.between_ms(1, 200);
         self.machine.clock.sleep(takes).await;
-        self.provider.lock().respond(permission.key(), outcome)
+        Ok(self.provider.lock().respond(permission.key(), outcome))
     }
 }

@@ -1,19 +1,23 @@
 //! The scenario `own_charges_restores`: a backup is taken during the faults of `own_charges`,
 //! charges continue, and then every disk is lost. The operator restores the backup, which lacks the
 //! newest invoices, payments and news, and follows docs/operate/backup.md. Then the faults
-//! continue.
+//! continue. In half of the runs, the export lacks each invoice whose look-up must find what was lost.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use billing_core::TtlMs;
+use billing_client::v1::InvoiceStatus;
+use billing_core::{IdempotencyKey, TtlMs};
 
-use super::books::Status;
+use super::books::{Books, Payment, Status};
 use super::catch_up::{self, Export};
 use super::company::Company;
+use super::debt::Debt;
 use super::events::{self, Event};
 use super::judge::{self, read_verdicts};
+use super::setup::Search;
 use super::{INSTANCES, holders};
 use crate::random::SeededRandom;
 use crate::scenarios::restore::{
@@ -29,7 +33,7 @@ const LOAD_EXPORT_AGAIN: &str = "LoadExportAgain";
 pub const STEPS: &[&str] = &[LOAD_EXPORT, LOAD_EXPORT_AGAIN];
 
 /// In place of five minutes, in which nothing would happen.
-const TTL_MS_MAX: u64 = 20_000;
+pub(super) const TTL_MS_MAX: u64 = 20_000;
 /// The longest time in flight that an instance states. It includes the lag of the search.
 const IN_FLIGHT_MAX: Duration = Duration::from_secs(10);
 
@@ -107,7 +111,11 @@ pub fn run(world: &mut World) -> Result<()> {
 /// Takes steps 2 to 5 of "Before you allow charges", and returns the export.
 fn bring_up_to_date(world: &mut World, company: &Arc<Company>) -> Result<Export> {
     let refused = catch_up::state_invoices(world, company, company.debts())?;
-    let export = Export::take(company);
+    let mut debts = company.debts();
+    if world.random.below(2) == 0 {
+        debts = leave_to_look_ups(world, company, debts)?;
+    }
+    let export = Export::take(company, &debts);
     if takes_step(world, LOAD_EXPORT) {
         export.load(world, company)?;
     }
@@ -117,6 +125,64 @@ fn bring_up_to_date(world: &mut World, company: &Arc<Company>) -> Result<Export>
         client.allow_charges("the provider's export").await
     })?;
     Ok(export)
+}
+
+/// Returns the invoices that need the export, because no look-up shows what the ledger has lost.
+fn leave_to_look_ups(world: &mut World, company: &Company, debts: Vec<Debt>) -> Result<Vec<Debt>> {
+    let ids = debts.iter().map(|debt| debt.id.clone()).collect();
+    let mut exported = Vec::new();
+    for (debt, verdict) in debts.into_iter().zip(read_verdicts(world, ids)?) {
+        let books = company.provider.books(&debt);
+        // The ledger asks only about an invoice that it would charge, and no provider knows the
+        // order of a payment and a fee.
+        let is_asked_about = debt.change.is_none()
+            && !matches!(
+                verdict.invoice.status(),
+                InvoiceStatus::Paid | InvoiceStatus::Failed | InvoiceStatus::Review
+            );
+        let is_lost =
+            |payment: &Payment| payment.status().is_live() && !verdict.has_pending(&payment.id);
+        let event = if is_asked_about && debt.is_always_listed() {
+            Event::LeftToList
+        } else if is_asked_about && is_found_by_reference(&debt, &books, verdict.invoice.attempts) {
+            Event::LeftToSearchByReference
+        } else {
+            exported.push(debt);
+            continue;
+        };
+        if books.payments().iter().any(is_lost) {
+            company.count(event, &debt);
+        }
+    }
+    Ok(exported)
+}
+
+/// Whether a search by reference finds all that came after attempt `number_last`. It stops at an
+/// attempt that has not reached the provider, and one status cannot tell a payment's history.
+fn is_found_by_reference(debt: &Debt, books: &Books, number_last: u32) -> bool {
+    let all_search = debt.setups.iter().all(|setup| {
+        matches!(
+            setup.look_up,
+            Some(Search::ByAttempt | Search::WithMoneyBack)
+        ) && setup.sends_reference == debt.setups[0].sends_reference
+    });
+    let mut numbers = BTreeSet::new();
+    for payment in books.payments() {
+        let Ok(key) = IdempotencyKey::parse(&payment.request.key) else {
+            return false;
+        };
+        let mut stages = payment.stages();
+        if payment.was_presented_again() || stages.any(|stage| stage.status().is_about_money_back())
+        {
+            return false;
+        }
+        numbers.insert(key.number.get());
+    }
+    let next = number_last + 1;
+    all_search
+        && (next..)
+            .zip(numbers.range(next..))
+            .all(|(expected, number)| expected == *number)
 }
 
 /// Whether the operator takes this one of [`STEPS`].

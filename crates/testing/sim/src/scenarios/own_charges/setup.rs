@@ -4,8 +4,8 @@ use std::error::Error;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use billing_client::{
-    ChargeOutcome, LookUp, LookUpOutcome, OwnCharge, PaymentFailure, PaymentNews, PaymentStatus,
-    Permission,
+    ChargeOutcome, Found, LookUp, LookUpOutcome, OwnCharge, PaymentFailure, PaymentNews,
+    PaymentStatus, Permission,
 };
 
 use super::books::{Books, Payment, Request, Status};
@@ -14,6 +14,8 @@ use crate::clock::true_wall_ms;
 pub const CURRENCY: &str = "USD";
 pub const CUSTOMER: &str = "ana";
 pub const PROVIDER: &str = "psp";
+/// The provider whose look-up searches in the wrong place.
+pub const UNSEARCHED_PROVIDER: &str = "other-psp";
 pub const TTL: Duration = Duration::from_secs(3);
 pub const SEND_WINDOW: Duration = Duration::from_secs(3);
 /// The shortest time in flight that an application states.
@@ -34,11 +36,17 @@ pub enum Search {
     ByInvoice,
     /// Like `ByAttempt`, and it shows returns and refunds as such.
     WithMoneyBack,
+    /// It returns a list of all that the provider has for the invoice, with dates that are rounded
+    /// down to this step.
+    List { date_step_ms: u64 },
+    /// It searches in the wrong place, and finds nothing.
+    Blind,
 }
 
 /// The settings with which one instance charges one invoice.
 #[derive(Clone, Copy, Debug)]
 pub struct Setup {
+    pub provider: Option<&'static str>,
     pub look_up: Option<Search>,
     pub keys_honoured: Option<Duration>,
     pub sends_reference: bool,
@@ -57,7 +65,15 @@ impl Setup {
         if self.sends_reference {
             charge = charge.sends_reference();
         }
+        if let Some(provider) = self.provider {
+            charge = charge.provider(provider);
+        }
         charge
+    }
+
+    /// Whether its look-up returns a list.
+    pub fn lists(&self) -> bool {
+        matches!(self.look_up, Some(Search::List { .. }))
     }
 
     pub fn request(&self, permission: &Permission) -> Request {
@@ -76,6 +92,20 @@ impl Setup {
 
     /// Looks the attempt up in books whose search lags by `lag`.
     pub fn search(&self, books: &Books, asked: &LookUp, lag: Duration) -> LookUpOutcome {
+        match self.look_up {
+            Some(Search::Blind) => LookUpOutcome::NoPayment,
+            Some(Search::List { date_step_ms }) => {
+                let stages = books
+                    .payments_ago(lag)
+                    .flat_map(|payment| payment.listed_stages());
+                LookUpOutcome::All(stages.map(|stage| found_of(&stage, date_step_ms)).collect())
+            }
+            _ => self.search_one(books, asked, lag),
+        }
+    }
+
+    /// Returns one status, as the look-ups of version 0.8 do.
+    fn search_one(&self, books: &Books, asked: &LookUp, lag: Duration) -> LookUpOutcome {
         let is_by_attempt = self.look_up != Some(Search::ByInvoice);
         let shows_money_back = self.look_up == Some(Search::WithMoneyBack);
         let text = asked.key().or(asked.reference()).filter(|_| is_by_attempt);
@@ -105,6 +135,16 @@ impl Setup {
             },
         }
     }
+}
+
+/// Translates one line of the provider's list.
+pub fn found_of(payment: &Payment, date_step_ms: u64) -> Found {
+    todo!()
+}
+
+/// The outcome of a request that the HTTP library has made, and has given up.
+pub fn no_answer() -> ChargeOutcome {
+    ChargeOutcome::NoAnswer("no response".to_owned())
 }
 
 pub fn failure() -> PaymentFailure {

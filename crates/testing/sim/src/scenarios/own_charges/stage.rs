@@ -14,7 +14,8 @@ use tonic::transport::Channel;
 
 use super::books::{Books, Keys, Payment, Request, Status};
 use super::setup::{
-    CURRENCY, Fallible, IN_FLIGHT_MIN, SEND_WINDOW, Setup, TTL, dated_news_of, not_sent, outcome_of,
+    CURRENCY, Fallible, IN_FLIGHT_MIN, SEND_WINDOW, Search, Setup, TTL, dated_news_of, no_answer,
+    not_sent, outcome_of,
 };
 use crate::record::RunRecord;
 use crate::scenarios::raw;
@@ -29,10 +30,21 @@ pub const KEYS: Keys = Keys {
 };
 /// An application without keys and without a look-up.
 pub const PLAIN: Setup = Setup {
+    provider: None,
     look_up: None,
     keys_honoured: None,
     sends_reference: false,
     in_flight: IN_FLIGHT_MIN,
+};
+/// An application that searches by the key.
+pub const LOOKING_UP: Setup = Setup {
+    look_up: Some(Search::ByAttempt),
+    ..PLAIN
+};
+/// An application whose look-up returns a list.
+pub const LISTING: Setup = Setup {
+    look_up: Some(Search::List { date_step_ms: 1 }),
+    ..PLAIN
 };
 
 /// What happens to a request. The status is that of its payment, unless its key has a response.
@@ -41,6 +53,7 @@ pub enum Fate {
     Answered(Status),
     ResponseLost(Status),
     RequestLost,
+    NotSent,
     /// The library retries, and raises only the error of its last connection.
     Hidden(Status),
 }
@@ -110,15 +123,27 @@ impl Stage {
         Ok(())
     }
 
+    /// Calls the block once, with a look-up that fails. Fails unless the call does so too.
+    pub async fn call_with_failing_look_up(&self, setup: Setup) -> Result<()> {
+        let fate = Fate::Answered(Status::Succeeded);
+        let send = async |permission| self.send(setup.request(&permission), fate);
+        let look_up = async |_| Err("the search is down".into());
+        expect_refusal(
+            self.call_with(setup, send, look_up).await,
+            "look-up has failed",
+        )
+    }
+
     /// Sends a request, and returns what the application's function would.
     pub fn send(&self, request: Request, fate: Fate) -> Fallible<ChargeOutcome> {
         match fate {
             Fate::Answered(status) => Ok(outcome_of(&self.execute(request, status))),
             Fate::ResponseLost(status) => {
                 self.execute(request, status);
-                Err("no response".into())
+                Ok(no_answer())
             }
-            Fate::RequestLost => Err("no response".into()),
+            Fate::RequestLost => Ok(no_answer()),
+            Fate::NotSent => Ok(not_sent("no connection")),
             Fate::Hidden(status) => {
                 self.execute(request, status);
                 Ok(not_sent("no connection"))

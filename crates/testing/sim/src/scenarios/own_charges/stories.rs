@@ -10,6 +10,7 @@ mod changes;
 mod days;
 mod endings;
 mod later_news;
+mod look_ups;
 mod operator;
 mod reports;
 mod whole_ledger;
@@ -32,7 +33,7 @@ use super::setup::{
     CURRENCY, CUSTOMER, Fallible, IN_FLIGHT_MIN, SEND_WINDOW, Search, Setup, dated_news_of, news_of,
 };
 use super::stage::Fate::{Answered, Hidden, RequestLost, ResponseLost};
-use super::stage::{AMOUNT, KEYS, PLAIN, RETRY_MS, Stage};
+use super::stage::{AMOUNT, KEYS, LOOKING_UP, PLAIN, RETRY_MS, Stage};
 use crate::properties::broken;
 use crate::scenarios::raw;
 use crate::scenarios::steps::bill;
@@ -44,10 +45,6 @@ const FLIGHT_MS: u64 = 6_500;
 /// A further holder may follow for three seconds.
 const WITH_KEYS: Setup = Setup {
     keys_honoured: Some(Duration::from_secs(9)),
-    ..PLAIN
-};
-const LOOKING_UP: Setup = Setup {
-    look_up: Some(Search::ByAttempt),
     ..PLAIN
 };
 /// For a search that lags by 10 seconds.
@@ -100,6 +97,7 @@ const STORIES: &[Story] = &[
     story!(an_early_look_up_proves_nothing, Paid),
     story!(a_cancelled_function_may_still_send, Paid),
     story!(an_outdated_answer_brings_no_money_back, Failed),
+    story!(an_outdated_answer_blocks_nothing, Paid),
     story!(an_earlier_decline_does_not_end_the_attempt, Paid),
     story!(the_longer_time_in_flight_holds, Paid),
     story!(a_blind_look_up_ends_three_attempts, Failed),
@@ -117,11 +115,13 @@ pub fn run(world: &mut World) -> Result<()> {
     world.guarantees.sends_are_prompt = false;
     // The operator's machine must have started.
     world.run_for(Duration::from_millis(5))?;
+    endings::play_all(world, look_ups::FIRST)?;
     play_payment_stories(world)?;
     let side_by_side = [
         changes::STORIES,
         days::STORIES,
         later_news::STORIES,
+        look_ups::STORIES,
         operator::STORIES,
         reports::STORIES,
         worker_calls::STORIES,
@@ -175,7 +175,7 @@ fn play_payment_stories(world: &mut World) -> Result<()> {
     Ok(())
 }
 
-/// A look-up that searches in the wrong place.
+/// A look-up that searches in the wrong place, although its provider has a proof.
 async fn blind(_: LookUp) -> Fallible<LookUpOutcome> {
     Ok(LookUpOutcome::NoPayment)
 }
@@ -463,6 +463,20 @@ async fn an_outdated_answer_brings_no_money_back(stage: &Stage) -> Result<()> {
         Ok(LookUpOutcome::charged(&paid.id))
     };
     stage.call_with(LOOKING_UP, send, look_up).await
+}
+
+/// The failure is reported while the answer "pending" is on its way.
+async fn an_outdated_answer_blocks_nothing(stage: &Stage) -> Result<()> {
+    stage.call(LOOKING_UP, Answered(Pending)).await?;
+    let send = async |permission| stage.send(LOOKING_UP.request(&permission), RequestLost);
+    let look_up = async |_| {
+        let failed = stage.change(Failed).await?;
+        stage.tell(dated_news_of(&failed)).await?;
+        Ok(LookUpOutcome::pending(&failed.id))
+    };
+    stage.call_with(LOOKING_UP, send, look_up).await?;
+    stage.wait_ms(RETRY_MS).await;
+    stage.call(PLAIN, Answered(Succeeded)).await
 }
 
 async fn an_earlier_decline_does_not_end_the_attempt(stage: &Stage) -> Result<()> {

@@ -9,14 +9,18 @@ use billing_client::v1::{self, ChargeReason, InvoiceStatus};
 
 use super::super::books::Request;
 use super::super::books::Status::{self, Failed, Pending, Succeeded};
-use super::super::setup::{CURRENCY, IN_FLIGHT_MIN, RETRY_IN, SEND_WINDOW, dated_news_of};
+use super::super::setup::{
+    CURRENCY, CUSTOMER, IN_FLIGHT_MIN, RETRY_IN, SEND_WINDOW, dated_news_of,
+};
+use super::super::stage::Fate::Answered;
 use super::super::stage::{AMOUNT, EVIDENCE, Stage};
 use super::endings::{StoryWithEnding, ending};
-use super::{FLIGHT_MS, RETRY_MS};
+use super::{FLIGHT_MS, LOOKING_UP, RETRY_MS};
 
 pub const STORIES: &[StoryWithEnding] = &[
     ending!(each_outcome_counts_while_the_function_runs, Paid, charged: 80),
     ending!(each_outcome_counts_after_the_function, Paid, charged: 80),
+    ending!(an_unknown_outcome_ends_no_holder, Paid, charged: 80),
     ending!(a_decline_may_name_its_payment, Paid, charged: 80),
     ending!(a_permission_that_was_given_back_needs_no_person, Paid, charged: 80),
 ];
@@ -171,6 +175,27 @@ async fn each_outcome_counts_after_the_function(stage: &Stage) -> Result<()> {
         function_ended: true,
     };
     holder.report_each_outcome().await
+}
+
+/// A client of version 0.8 guesses that the function has ended, and the request leaves much later.
+async fn an_unknown_outcome_ends_no_holder(stage: &Stage) -> Result<()> {
+    let holder = Holder {
+        stage,
+        function_ended: true,
+    };
+    let request = v1::BeginRequest {
+        customer_id: CUSTOMER.to_owned(),
+        ..begin_request(stage)
+    };
+    let permission = begin(stage, &request).await?;
+    let unknown = Outcome::Unknown(finish_request::Unknown::default());
+    holder
+        .finish(&permission, unknown, ChargeReason::OutcomeUnknown)
+        .await?;
+    stage.wait_ms(FLIGHT_MS).await;
+    stage.call(LOOKING_UP, Answered(Succeeded)).await?;
+    holder.send(&permission, Succeeded);
+    stage.call(LOOKING_UP, Answered(Succeeded)).await
 }
 
 async fn a_decline_may_name_its_payment(stage: &Stage) -> Result<()> {

@@ -1,0 +1,212 @@
+//! Records one status that a look-up has found, as news. A look-up shows the same statuses again and
+//! again, so one that the ledger knows must change nothing.
+
+use billing_leases::Attempt;
+use billing_types::{
+    AttemptNumber, ClusterTime, Detail, Found, IdempotencyKey, LostEntries, PaymentStatus,
+    Reference, Rejection, ReportNews, ReportPayment, rule,
+};
+
+use crate::ledger::money::dates_of_return;
+use crate::ledger::own_charge::payment::news::{Sighting, named_attempt, record_sighting};
+use crate::ledger::own_charge::payment::pending::keep_final_failure;
+use crate::ledger::own_charge::payment::tracked::{
+    Order, Report, Source, attempt_of, entry_of, has_failed_before, holds_entry, is_unresolved,
+    loss_of, order_of,
+};
+use crate::ledger::record::{Context, Invoice, InvoiceHandle};
+
+/// The question that a look-up has answered.
+pub(super) struct Search<'a> {
+    pub key: &'a IdempotencyKey,
+    pub asked_at: ClusterTime,
+    /// The invoice was as at the ticket when the answer came.
+    pub is_current: bool,
+    /// It checks a payment after its time in flight.
+    pub is_check: bool,
+    /// The highest attempt number that was used when the answer came.
+    pub number_last: u32,
+}
+
+/// Returns the statuses that count, in the order in which to record them: the payments, and then
+/// the money that has gone back, each by date.
+pub(super) fn ranked(all: &[Found]) -> Vec<&Found> {
+    let is_outranked = |found: &Found| {
+        all.iter()
+            .any(|other| other.payment == found.payment && outranks(other, found))
+    };
+    let mut ranked: Vec<&Found> = all.iter().filter(|found| !is_outranked(found)).collect();
+    ranked.sort_by_key(|found| (is_money_back(&found.status), found.at));
+    ranked
+}
+
+/// Whether `one` makes `other` obsolete, which is about the same payment.
+fn outranks(one: &Found, other: &Found) -> bool {
+    use PaymentStatus::{Failed, Pending, Succeeded};
+    let is_later = |a: &Found, b: &Found| b.at.is_some() && a.at > b.at;
+    match (&one.status, &other.status) {
+        (Succeeded { .. }, Pending { .. }) => !is_later(other, one),
+        (Succeeded { .. } | Pending { .. }, Failed(_)) => !is_later(other, one),
+        (Failed(_), Pending { .. }) => is_later(one, other),
+        _ => false,
+    }
+}
+
+fn is_money_back(status: &PaymentStatus) -> bool {
+    matches!(
+        status,
+        PaymentStatus::Returned(_) | PaymentStatus::Refunded(_) | PaymentStatus::Reversed(_)
+    )
+}
+
+/// Records the status if it is news, and returns whether it shows a payment of the asked key that
+/// has not failed. `is_for_key`: it is the look-up's only answer, and so has that key.
+pub(super) fn record_found(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    search: &Search<'_>,
+    found: &Found,
+    is_for_key: bool,
+) -> Result<bool, Rejection> {
+    let payment = &invoice.first_id_of(&found.payment).clone();
+    let report = news_of(invoice, search, found, is_for_key);
+    let named = named_attempt(cx, invoice, &report.news);
+    let is_own = |number: &AttemptNumber| invoice.attempt(*number).and_then(Attempt::own).is_some();
+    let attempt = attempt_of(invoice, payment).or(named.filter(is_own));
+    let is_failure = matches!(found.status, PaymentStatus::Failed(_));
+    let lost = named
+        .filter(|number| number.get() > search.number_last)
+        .filter(|_| !is_failure || rule!(KnownReferenceIsUsedUp));
+
+    if let Some(source) = source_of(invoice, search, found, attempt, lost.is_some()) {
+        // Money of a lost attempt counts like a payment from elsewhere, because its amount is unknown.
+        let has_no_money = is_failure || matches!(found.status, PaymentStatus::Pending { .. });
+        let sighting = Sighting {
+            source,
+            attempt: attempt.or(lost.filter(|_| has_no_money)),
+            is_unstated: attempt.or(named).is_none() && !states_debt(invoice, found),
+        };
+        record_sighting(cx, invoice, &report, sighting)?;
+    } else if let PaymentStatus::Failed(failure) = &found.status {
+        let report = Report::new(payment, attempt, Source::LookUp(search.asked_at));
+        keep_final_failure(cx, invoice, report, failure);
+    }
+    if let Some(number) = lost {
+        invoice.change().slot.use_up_number(number);
+        if !is_failure {
+            note_lost_entries(cx, invoice, number);
+        }
+    }
+    Ok(!is_failure && attempt.or(named) == Some(search.key.number))
+}
+
+/// Builds the news of a status. The only answer has the asked key, unless no attempt has that key
+/// and the payment is known. A search by the invoice's id would else use up one number after another.
+fn news_of(invoice: &Invoice, search: &Search<'_>, found: &Found, is_for_key: bool) -> ReportNews {
+    let has_begun = search.key.number.get() <= search.number_last;
+    let reference = if is_for_key && (has_begun || !is_known(invoice, &found.payment)) {
+        Detail::new(&search.key.to_string()).ok()
+    } else {
+        found.reference.clone()
+    };
+    // A payment that is presented again may keep the date of its first presentation.
+    let is_pending = matches!(found.status, PaymentStatus::Pending { .. });
+    ReportNews {
+        news: ReportPayment {
+            invoice: invoice.id.clone(),
+            payment: found.payment.clone(),
+            reference,
+            at: found.at.filter(|_| !is_pending),
+            is_checked: false,
+            evidence: None,
+            status: found.status.clone(),
+        },
+        day: None,
+        purpose: found.purpose,
+        pending_currency: found.pending_currency,
+    }
+}
+
+fn is_known(invoice: &Invoice, id: &Reference) -> bool {
+    let id = invoice.first_id_of(id);
+    let mut failed = invoice.extension.failed_ids.iter().flatten();
+    invoice.has_charge(&entry_of(invoice, id))
+        || invoice.tracked(id).is_some()
+        || failed.any(|failed| failed == id)
+}
+
+/// Returns as whose word the status counts, or None if it is no news. The table in
+/// docs/internals/look-ups.md has the same rows.
+fn source_of(
+    invoice: &Invoice,
+    search: &Search<'_>,
+    found: &Found,
+    attempt: Option<AttemptNumber>,
+    is_lost: bool,
+) -> Option<Source> {
+    let id = invoice.first_id_of(&found.payment);
+    let entry = entry_of(invoice, id);
+    let is_recorded = invoice.has_charge(&entry);
+    let is_awaited = invoice.is_pending(id) || is_unresolved(invoice, attempt);
+    let look_up = Source::LookUp(search.asked_at);
+    let is_news = match &found.status {
+        PaymentStatus::Succeeded { .. } if !is_recorded => true,
+        PaymentStatus::Succeeded { .. } if is_awaited => search.is_current,
+        PaymentStatus::Succeeded { .. } if loss_of(invoice, id).is_some() => {
+            let dated = Report {
+                at: found.at,
+                ..Report::new(id, attempt, Source::News)
+            };
+            order_of(invoice, &dated) == Order::Later
+        }
+        PaymentStatus::Succeeded { .. } => found.at.is_some(),
+
+        PaymentStatus::Pending { .. } if !is_recorded && invoice.tracked(id).is_none() => true,
+        PaymentStatus::Pending { .. } if is_awaited => search.is_current,
+        // The payment has ended, so the search lags, or the provider has presented it again.
+        PaymentStatus::Pending { .. } => {
+            let may_block = invoice.unresolved_attempt().is_none() && !holds_entry(invoice, &entry);
+            return (search.is_current && may_block).then_some(Source::News);
+        }
+
+        PaymentStatus::Failed(_) if invoice.is_pending(id) => search.is_current,
+        PaymentStatus::Failed(_) if holds_entry(invoice, &entry) => {
+            search.is_check && !has_failed_before(invoice, id)
+        }
+        PaymentStatus::Failed(_) => is_lost,
+
+        PaymentStatus::Returned(back) | PaymentStatus::Refunded(back) => {
+            let is_new = invoice.account().book.line(&back.id).is_none();
+            let is_open = is_unresolved(invoice, attempt);
+            return (is_new || is_open || found.at.is_some()).then_some(Source::News);
+        }
+        PaymentStatus::Reversed(back) => {
+            let is_new = dates_of_return(invoice, back).reversed.is_none();
+            return (is_new || found.at.is_some()).then_some(Source::News);
+        }
+    };
+    is_news.then_some(look_up)
+}
+
+/// Whether this is a success that states the invoice's customer, its currency and the amount due.
+fn states_debt(invoice: &Invoice, found: &Found) -> bool {
+    let (PaymentStatus::Succeeded { amount, currency }, Some(debt)) =
+        (&found.status, invoice.debt())
+    else {
+        return false;
+    };
+    let is_stated = found.customer.as_ref() == Some(&debt.customer)
+        && *currency == Some(debt.currency)
+        && amount.is_some_and(|amount| amount.get() == invoice.balance().due);
+    is_stated || !rule!(OtherPaymentMustBeStated)
+}
+
+fn note_lost_entries(cx: &mut Context, invoice: &Invoice, number: AttemptNumber) {
+    let words =
+        format!("the provider has a payment of attempt {number}, which the ledger had lost");
+    cx.audit_decision(&invoice.id, &words);
+    cx.extension.lost_entries = Some(Box::new(LostEntries {
+        invoice: invoice.id.clone(),
+        found_at: cx.wall_earliest(),
+    }));
+}
