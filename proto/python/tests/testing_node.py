@@ -19,15 +19,15 @@ PROGRAM = Path(os.environ["BILLINGD_PROGRAM"])
 RESENDS_ON_A_REUSED_CONNECTION = """
 pay_once = pay
 
-def pay(connection, reference):
+def pay(connection, body):
     is_reused = connection.sock is not None
     try:
-        return pay_once(connection, reference)
+        return pay_once(connection, body)
     except ConnectionError:
         if not is_reused:
             raise
         connection.close()
-        return pay_once(connection, reference)
+        return pay_once(connection, body)
 """
 
 

@@ -10,9 +10,13 @@ use billing_testkit::harness::{Cluster, TIMEOUT, wait_until};
 use billing_testkit::python_with;
 
 const PAGE: &str = include_str!("../../../../docs/reference/grpc.md");
-const CHARGE_HERE: &str = "# Charge the customer here";
+const CHARGE_HERE: &str = "payments.append(";
 /// The provider's books are a file, with one line for each charge.
-const CHARGE: &str = "print(permission.amount_minor, file=open('books', 'a'), flush=True) #";
+const CHARGE: &str =
+    "print(permission.amount_minor, file=open('books', 'a'), flush=True); payments.append(";
+const OUTCOME: &str = r#"dict(charged={"payment_id": "pay_30"})"#;
+/// The provider's search shows no payment.
+const SEARCH_IS_EMPTY: (&str, &str) = ("for payment in payments", "for payment in []");
 /// The program exits with the state's message, where it would wait for its next call.
 const EXIT_AT_WAIT: (&str, &str) = (
     "time.sleep(state.call_again_in_ms / 1000)",
@@ -56,19 +60,25 @@ async fn a_second_instance_does_not_charge_after_the_first_has_died() -> Result<
         return Ok(());
     };
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;
-    let charge_and_die = CHARGE.replace(" #", "; sys.exit(9) #");
     let short_lease = ("**invoice, ", "**invoice, ttl_ms=1000, ");
-    let first = [(CHARGE_HERE, charge_and_die.as_str()), short_lease];
+    let dies = (OUTCOME, "sys.exit(9)");
+    let first = [(CHARGE_HERE, CHARGE), dies, short_lease];
     run_program(&cluster, &python, &first, (9, "")).await?;
-    wait_until("the invoice is in REVIEW", TIMEOUT, async || {
+    wait_until("the invoice is IN_DOUBT", TIMEOUT, async || {
         let invoice = cluster.client.get_invoice("inv-30", false).await?;
-        Ok(invoice.status() == InvoiceStatus::Review)
+        Ok(invoice.status() == InvoiceStatus::InDoubt)
     })
     .await?;
 
     let refusal = (1, "may have charged the customer");
-    let second = [(CHARGE_HERE, CHARGE), EXIT_AT_WAIT];
+    let second = [(CHARGE_HERE, CHARGE), SEARCH_IS_EMPTY, EXIT_AT_WAIT];
     run_program(&cluster, &python, &second, refusal).await?;
+
+    let shown = r#"payments = [{"id": "pay_30", "invoice_id": "inv-30", "key": KEY}]"#;
+    let key = "call('OwnInvoiceService', 'GetOwnInvoice', invoice_id='inv-30').state.key";
+    let shown = shown.replace("KEY", key);
+    let third = [(CHARGE_HERE, CHARGE), ("payments = []", shown.as_str())];
+    run_program(&cluster, &python, &third, (0, "the invoice is paid")).await?;
     assert_eq!(books(&cluster), "4900\n");
     cluster.stop().await
 }
@@ -82,7 +92,8 @@ async fn a_late_fee_is_not_charged_until_the_total_is_corrected() -> Result<()> 
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     let declined = [
         ("4900", "4400"),
-        (r#"charged={"payment_id": "pay_30"}"#, "declined={}"),
+        (OUTCOME, "dict(declined={})"),
+        SEARCH_IS_EMPTY,
         EXIT_AT_WAIT,
     ];
     run_program(
@@ -127,10 +138,10 @@ async fn the_program_calls_again_after_a_decline() -> Result<()> {
     };
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     let declines_first = (
-        r#"dict(charged={"payment_id": "pay_30"})"#,
+        OUTCOME,
         "dict(charged={}) if 'state' in globals() else dict(declined={'retry_in_ms': 1000})",
     );
-    let changes = [(CHARGE_HERE, CHARGE), declines_first];
+    let changes = [(CHARGE_HERE, CHARGE), declines_first, SEARCH_IS_EMPTY];
     run_program(&cluster, &python, &changes, (0, "the invoice is paid")).await?;
     assert_eq!(books(&cluster), "4900\n4900\n");
     cluster.stop().await
