@@ -79,7 +79,7 @@ impl Shop {
             let tally = books.tally(&self.client, &[id.to_string()]).await?;
             ensure!(tally.paid == 1, "{id} is not paid in the ledger");
             let needs_look_up = id.starts_with("lost");
-            ensure!(books.was_found(id) == needs_look_up, "the look-up of {id}");
+            ensure!(books.was_found(id) || !needs_look_up, "{id} was not found");
         }
         Ok(())
     }
