@@ -113,12 +113,12 @@ def charge(
     look_up: Callable[[LookUp], object] | None,
 ) -> ChargeResult:
     """Charges, and runs each look-up that the cluster asks for before and after that."""
-    look_ups = 0
+    asked: list[ChargeState] = []
     while True:
         result = Charge(request).run(send)
-        if look_up is None or not _needs_look_up(request, result, look_ups):
+        if look_up is None or not _needs_look_up(request, result, asked):
             return result
-        look_ups += 1
+        asked.append(result.state)
         state = None
         with _logging_failed_check(result):
             found = look_up(_question(request, result))
@@ -134,12 +134,12 @@ async def charge_async(
     look_up: Callable[[LookUp], object] | None,
 ) -> ChargeResult:
     """As `charge`, and awaits both functions."""
-    look_ups = 0
+    asked: list[ChargeState] = []
     while True:
         result = await Charge(request).run_async(send)
-        if look_up is None or not _needs_look_up(request, result, look_ups):
+        if look_up is None or not _needs_look_up(request, result, asked):
             return result
-        look_ups += 1
+        asked.append(result.state)
         state = None
         with _logging_failed_check(result):
             found = look_up(_question(request, result))
@@ -150,12 +150,16 @@ async def charge_async(
             return replace(result, state=state or result.state)
 
 
-def _needs_look_up(request: ChargeRequest, result: ChargeResult, look_ups: int) -> bool:
-    if not result.state._ticket:
+def _needs_look_up(request: ChargeRequest, result: ChargeResult, asked: list[ChargeState]) -> bool:
+    state = result.state
+    if not state._ticket:
         return False
     if result.outcome is not None:
         return not request.running.is_ending.is_set()
-    return look_ups < _LOOK_UPS_MAX
+    # Under the caller's own lease, only the next Begin shows that an attempt is still open.
+    if state.reason in _OPEN and any(old.reason in _OPEN and old.key == state.key for old in asked):
+        return False
+    return len(asked) < _LOOK_UPS_MAX
 
 
 def _is_check(result: ChargeResult) -> bool:
