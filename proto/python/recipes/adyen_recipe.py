@@ -19,7 +19,13 @@ from .common import Invoice, News, billing
 api = Adyen.Adyen(xapikey=os.environ["ADYEN_API_KEY"], platform="test")
 MERCHANT_ACCOUNT = os.environ["ADYEN_MERCHANT_ACCOUNT"]
 HMAC_KEY = os.environ["ADYEN_HMAC_KEY"]
-FINAL_REASONS = {"Blocked Card", "Invalid Card Number", "Restricted Card", "Revocation Of Auth"}
+RETURN_URL = os.environ["ADYEN_RETURN_URL"]  # Required, although no customer is redirected.
+FINAL_REASONS = {
+    "Authentication required", "Blocked Card", "Expired Card", "Invalid Card Number",
+    "Restricted Card", "Revocation Of Auth",
+}  # fmt: skip
+# The error codes with which Adyen refuses a card that is no longer stored.
+REFUSALS = {"800": "contract_not_found", "803": "payment_detail_not_found"}
 log = logging.getLogger(__name__)
 
 # Replace this with a table that all instances share, and commit each write at once. It has the
@@ -37,25 +43,33 @@ def collect(invoice: Invoice) -> billingd.ChargeResult:
     )  # fmt: skip
 
 
-def send(invoice: Invoice, permission: billingd.Permission) -> billingd.PaymentStatus:
+def send(invoice: Invoice, permission: billingd.Permission) -> billingd.Outcome | billingd.Failed:
     attempts[permission.reference] = invoice.id, permission.reference
     request = {
         "merchantAccount": MERCHANT_ACCOUNT,
         "reference": permission.reference,
-        "amount": {"value": permission.amount_minor, "currency": invoice.currency},
-        "shopperReference": invoice.customer_id,
+        "amount": {"value": permission.amount_minor, "currency": permission.currency},
+        "shopperReference": permission.customer_id,
         "paymentMethod": {"type": "scheme", "storedPaymentMethodId": invoice.method_id},
         "shopperInteraction": "ContAuth",
         "recurringProcessingModel": "Subscription",
+        "returnUrl": RETURN_URL,
     }
-    reply = api.checkout.payments_api.payments(request, permission.reference).message
+    try:
+        reply = api.checkout.payments_api.payments(request, permission.reference).message
+    except Adyen.AdyenError as error:
+        if error.status_code == 422 and error.error_code in REFUSALS:
+            return billingd.Declined(REFUSALS[error.error_code], never=True)
+        return billingd.NoAnswer(f"status {error.status_code}, error {error.error_code}")
+    except OSError as error:  # The library passes on the errors of `requests` or `urllib`.
+        return billingd.NoAnswer(type(error).__name__)
     payment_id = reply["pspReference"]
     attempts[payment_id] = invoice.id, permission.reference
     match reply["resultCode"]:
         case "Authorised":
             return billingd.Charged(payment_id)
-        case "Refused" | "Cancelled":
-            reason = reply.get("refusalReason", "Refused")
+        case "Refused" | "Cancelled" | "Error" as result:
+            reason = reply.get("refusalReason", result)
             return billingd.Failed(payment_id, reason, never=reason in FINAL_REASONS)
     return billingd.Pending(payment_id)  # The webhook brings the outcome.
 
@@ -65,16 +79,26 @@ def news_of(payment_id: str, item: dict[str, Any]) -> News | None:
     own_id, amount = item["pspReference"], item["amount"]["value"]
     match item["eventCode"], item["success"]:
         case "AUTHORISATION", "true":
-            return billingd.Charged(payment_id, amount_minor=amount)
+            currency = item["amount"]["currency"]
+            return billingd.Charged(payment_id, amount_minor=amount, currency=currency)
         case "AUTHORISATION", "false":
             reason = item.get("reason") or "Refused"
             # A card at your checkout says nothing about the stored one.
             _, reference = attempts.get(item["merchantReference"], (None, None))
             never = reference is not None and reason in FINAL_REASONS
             return billingd.Failed(payment_id, reason, never=never)
+        case "OFFER_CLOSED", "true":  # The customer has left your checkout.
+            return billingd.Failed(payment_id, "OFFER_CLOSED")
+        case "CAPTURE", "false":  # billingd asks a person about a failure after a success.
+            return billingd.Failed(payment_id, "CAPTURE_FAILED")
         case "CAPTURE_FAILED" | "CANCELLATION" | "TECHNICAL_CANCEL" | "EXPIRE", "true":
-            return billingd.Failed(payment_id, item["eventCode"])  # billingd asks a person.
-        case "CHARGEBACK" | "SECOND_CHARGEBACK", _:
+            return billingd.Failed(payment_id, item["eventCode"])
+        case "SETTLED_REVERSED", "true":  # The money has never reached Adyen.
+            return billingd.Returned(payment_id, return_id=own_id, amount_minor=amount)
+        case (
+            "CHARGEBACK" | "SECOND_CHARGEBACK" | "PREARBITRATION_LOST" | "SCHEME_ARBITRATION_LOST",
+            _,
+        ):
             return billingd.Returned(payment_id, return_id=own_id, amount_minor=amount)
         case "REFUND" | "CANCEL_OR_REFUND", "true":
             return billingd.Refunded(payment_id, refund_id=own_id, amount_minor=amount)

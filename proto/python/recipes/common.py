@@ -1,4 +1,4 @@
-"""What the recipes share: the client, your invoice, the run, and a look-up's choice of payment."""
+"""What the recipes share: the client, your invoice, and the run."""
 
 import heapq
 import logging
@@ -6,29 +6,25 @@ import os
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta
 
-from billingd import (
-    Charged,
-    ChargeResult,
-    Client,
-    Failed,
-    LookUp,
-    NoPayment,
-    Pending,
-    Refunded,
-    Returned,
-    Reversed,
-)
+from billingd import ChargeResult, Client, LookUp, PaymentStatus, Refunded, Returned, Reversed
 
-# All four providers count these in hundredths, as ISO 4217 does. Check before you add one: Stripe
-# would take 100 times too much in MGA, and Adyen in IDR.
-CURRENCIES = {"AUD", "CAD", "CHF", "DKK", "EUR", "GBP", "NOK", "NZD", "PLN", "SEK", "USD"}
+# The decimals of each currency, on which the providers that offer it agree with ISO 4217. Check
+# before you add one: Stripe would take 100 times too much in MGA, and Adyen in IDR.
+DECIMALS = {
+    "AUD": 2, "CAD": 2, "CHF": 2, "DKK": 2, "EUR": 2, "GBP": 2,
+    "JPY": 0, "NOK": 2, "NZD": 2, "PLN": 2, "SEK": 2, "USD": 2,
+}  # fmt: skip
 
 WAIT_AFTER_ERROR_S = 60
 
-Status = Charged | Pending | Returned | Failed
-News = Status | Refunded | Reversed
+# billingd orders news by its date. This puts news without a date of its own after the news that it
+# must follow, such as the failure of a refund after that refund.
+MOMENT = timedelta(seconds=1)
+
+News = PaymentStatus | Returned | Refunded | Reversed
+Dated = tuple[News, datetime | None]
 
 billing = Client(os.environ["BILLINGD_ENDPOINTS"])
 
@@ -46,12 +42,17 @@ class Invoice:
     method_id: str
     """The provider's id of the stored card or the mandate."""
     created_at: datetime
-    """When you have stored the row, with a time zone. A look-up reads payments back to this time,
-    so it must never change."""
+    """When the debt arose, with a time zone. A look-up reads the customer's payments back to this
+    time, so it must never change, and no payment of the invoice may be older."""
 
     def __post_init__(self) -> None:
-        if self.currency not in CURRENCIES:
+        if self.currency not in DECIMALS:
             raise ValueError(f"check the provider's unit of {self.currency}, and add it")
+
+    @property
+    def search_since(self) -> datetime:
+        """A day earlier, because the provider's clock differs from yours."""
+        return self.created_at - timedelta(days=1)
 
 
 def run(
@@ -74,16 +75,10 @@ def run(
             heapq.heappush(queue, (time.monotonic() + seconds, invoice_id))
 
 
-def winner(invoice: Invoice, attempt: LookUp, found: list[Status]) -> Status | NoPayment:
-    """Chooses a look-up's answer. After a restore, a reference can name several payments, so this
-    reports each further one that has succeeded or still runs."""
-    if not found:
-        return NoPayment()
-    order = [Charged, Pending, Refunded, Returned, Failed]
-    best, *others = sorted(
-        found, key=lambda one: (order.index(type(one)), one.payment_id != attempt.payment_id)
-    )
-    for other in others:
-        if isinstance(other, Charged | Pending):
-            billing.report_payment(invoice.id, other, reference=attempt.reference)
-    return best
+def is_asked_for(metadata: object, attempt: LookUp) -> bool:
+    """Whether a payment with this metadata belongs into a look-up's answer. The reference alone
+    suffices, because an answer without the attempt's payment can end that attempt."""
+    match metadata:
+        case {"invoice_id": attempt.invoice_id} | {"reference": attempt.reference}:
+            return True
+    return False

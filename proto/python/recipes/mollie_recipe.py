@@ -3,32 +3,92 @@
 import os
 import re
 from collections.abc import Iterator
-from datetime import datetime, timedelta
+from datetime import datetime
 from decimal import Decimal
 from functools import partial
 from typing import Any
+from urllib.parse import quote
 
 import billingd
 from mollie.api.client import Client
+from mollie.api.error import Error, ResponseError
+from mollie.api.objects.customer import Customer
 
-from .common import Invoice, News, Status, billing, winner
+from .common import DECIMALS, MOMENT, Dated, Invoice, billing, is_asked_for
 
 api = Client(retry=0)
 api.set_api_key(os.environ["MOLLIE_API_KEY"])
 WEBHOOK_URL = os.environ["MOLLIE_WEBHOOK_URL"]
+FINAL_CARD_REASONS = {
+    "authentication_required", "card_expired", "inactive_card", "invalid_account",
+    "invalid_card_number", "shopper_blocked_card",
+}  # fmt: skip
+SEPA_LACK_OF_FUNDS = "AM04"
 
 
 def collect(invoice: Invoice) -> billingd.ChargeResult:
-    return billing.charge_once(
+    result = billing.charge_once(
         invoice.id, total_minor=invoice.total_minor, currency=invoice.currency,
         customer_id=invoice.customer_id, version=invoice.version, send=partial(send, invoice),
         provider="mollie", sends_reference=True, look_up=partial(look_up, invoice),
         in_flight=36 * 3600,
     )  # fmt: skip
+    # No look-up runs for a payment without an attempt, and an old job's has another `webhookUrl`.
+    if result.state.reason is billingd.ChargeReason.PENDING and not result.state.key:
+        on_webhook(result.state.payment_id)
+    return result
+
+
+def send(invoice: Invoice, permission: billingd.Permission) -> billingd.Outcome | billingd.Failed:
+    value = Decimal(permission.amount_minor).scaleb(-DECIMALS[permission.currency])
+    request = {
+        "amount": {"value": f"{value:f}", "currency": permission.currency},
+        "description": f"Invoice {invoice.id}",
+        "sequenceType": "recurring",
+        "customerId": permission.customer_id,
+        "mandateId": invoice.method_id,
+        "webhookUrl": WEBHOOK_URL,
+        "metadata": {"invoice_id": invoice.id, "reference": permission.reference},
+    }
+    try:
+        payment = api.payments.create(request, idempotency_key=permission.reference)
+    except ResponseError as error:
+        if error.status == 410:  # The mandate is revoked, or the customer is deleted.
+            return billingd.Declined("mandate_gone", never=True)
+        if error.status == 429:
+            return billingd.NotSent("Mollie's rate limit")
+        # A 422 is no proof either, because Mollie does not rule out that it has made a payment.
+        return billingd.NoAnswer(f"status {error.status}, field {error.field}")
+    except Error as error:
+        return billingd.NoAnswer(type(error).__name__)
+    return status_of(payment)
 
 
 def minor(subject: Any) -> int:
-    return int(Decimal(subject.amount["value"]) * 100)
+    """Mollie writes exactly the currency's decimals: "49.00" for EUR, and "4900" for JPY."""
+    return int(subject.amount["value"].replace(".", ""))
+
+
+def reference_of(payment: Any) -> str | None:
+    """Your checkout writes none."""
+    reference: str | None = (payment.metadata or {}).get("reference")
+    return reference
+
+
+def status_of(payment: Any) -> billingd.PaymentStatus:
+    currency = payment.amount["currency"]
+    if payment.status == "paid":  # It stays so after a chargeback or a refund.
+        return billingd.Charged(payment.id, amount_minor=minor(payment), currency=currency)
+    if payment.status not in ("failed", "canceled", "expired"):
+        return billingd.Pending(payment.id, currency=currency)
+    details = payment.details or {}
+    if code := details.get("bankReasonCode"):
+        is_final = code != SEPA_LACK_OF_FUNDS
+    else:
+        code = details.get("failureReason") or payment.status
+        is_final = code in FINAL_CARD_REASONS
+    # A failure at your checkout says nothing about the mandate.
+    return billingd.Failed(payment.id, code, never=is_final and bool(reference_of(payment)))
 
 
 def all_of(resource: Any) -> Iterator[Any]:
@@ -38,61 +98,14 @@ def all_of(resource: Any) -> Iterator[Any]:
         page = page.get_next()
 
 
-def status_of(payment: Any) -> billingd.PaymentStatus:
-    if payment.status == "paid":  # It stays so after a chargeback or a refund.
-        return billingd.Charged(payment.id, amount_minor=minor(payment))
-    if payment.status in ("failed", "canceled", "expired"):
-        code = (payment.details or {}).get("failureReason") or payment.status
-        # A card at your checkout says nothing about the mandate.
-        never = "reference" in payment.metadata and code in ("inactive_card", "card_expired")
-        return billingd.Failed(payment.id, code, never=never)
-    return billingd.Pending(payment.id)
-
-
-def send(invoice: Invoice, permission: billingd.Permission) -> billingd.PaymentStatus:
-    value = f"{Decimal(permission.amount_minor) / 100:.2f}"
-    request = {
-        "amount": {"value": value, "currency": invoice.currency},
-        "description": f"Invoice {invoice.id}",
-        "sequenceType": "recurring",
-        "customerId": invoice.customer_id,
-        "mandateId": invoice.method_id,
-        "webhookUrl": WEBHOOK_URL,
-        "metadata": {"invoice_id": invoice.id, "reference": permission.reference},
-    }
-    return status_of(api.payments.create(request, idempotency_key=permission.reference))
-
-
-def payments_of(invoice: Invoice) -> Iterator[Any]:
-    """Reads the account's list, newest first, because the invoice's customer may have changed."""
-    for payment in all_of(api.payments):
-        if datetime.fromisoformat(payment.created_at) < invoice.created_at - timedelta(days=1):
-            return
-        match payment.metadata:
-            case {"invoice_id": invoice.id}:
-                yield payment
-
-
-def look_up(invoice: Invoice, attempt: billingd.LookUp) -> Status | billingd.NoPayment:
-    found: list[Status] = []
-    for payment in payments_of(invoice):
-        if payment.metadata.get("reference") == attempt.reference:
-            lost = [back for back in all_of(payment.chargebacks) if not back.reversed_at]
-            if lost:  # An answer has no date, so report the dates first.
-                on_webhook(payment.id)
-            found.append(returned(lost[0]) if lost else status_of(payment))
-    return winner(invoice, attempt, found)
-
-
-def returned(back: Any) -> billingd.Returned:
-    return billingd.Returned(back.payment_id, return_id=back.id, amount_minor=minor(back))
-
-
-def history_of(payment: Any) -> Iterator[tuple[News, datetime]]:
+def history_of(payment: Any) -> Iterator[Dated]:
     date = datetime.fromisoformat
     yield status_of(payment), date(payment.get(f"{payment.status}At") or payment.created_at)
+    if payment.status != "paid":
+        return
     for back in all_of(payment.chargebacks):
-        yield returned(back), date(back.created_at)
+        returned = billingd.Returned(payment.id, return_id=back.id, amount_minor=minor(back))
+        yield returned, date(back.created_at)
         if back.reversed_at:
             yield billingd.Reversed(payment.id, reversed_id=back.id), date(back.reversed_at)
     for refund in all_of(payment.refunds):
@@ -100,7 +113,33 @@ def history_of(payment: Any) -> Iterator[tuple[News, datetime]]:
         if refund.status in ("processing", "refunded", "failed"):  # Others can still be cancelled.
             yield billingd.Refunded(payment.id, refund_id=refund.id, amount_minor=minor(refund)), at
         if refund.status == "failed":  # Mollie gives no date, but the failure is final.
-            yield billingd.Reversed(payment.id, reversed_id=refund.id), at + timedelta(seconds=1)
+            yield billingd.Reversed(payment.id, reversed_id=refund.id), at + MOMENT
+
+
+def payments_of(invoice: Invoice, attempt: billingd.LookUp) -> Iterator[Any]:
+    """Fetches a running payment by its id. Otherwise reads the customer's list, newest first."""
+    if attempt.payment_id:
+        known = api.payments.get(attempt.payment_id)
+        yield known
+        if isinstance(status_of(known), billingd.Pending):
+            return
+    customer_id = quote(attempt.customer_id, safe="")  # The library puts it into a URL as it is.
+    customer = Customer({"id": customer_id}, api)  # type: ignore[no-untyped-call]
+    for payment in all_of(customer.payments):
+        if datetime.fromisoformat(payment.created_at) < invoice.search_since:
+            return
+        if is_asked_for(payment.metadata, attempt) and payment.id != attempt.payment_id:
+            yield payment
+
+
+def look_up(invoice: Invoice, attempt: billingd.LookUp) -> list[billingd.Found]:
+    return [
+        billingd.Found(
+            news, reference=reference_of(payment), at=at, customer_id=payment.customer_id
+        )
+        for payment in payments_of(invoice, attempt)
+        for news, at in history_of(payment)
+    ]
 
 
 def on_webhook(payment_id: str) -> None:
@@ -110,13 +149,5 @@ def on_webhook(payment_id: str) -> None:
     payment = api.payments.get(payment_id)
     match payment.metadata:
         case {"invoice_id": invoice_id}:  # Other sales have none.
-            reference = payment.metadata.get("reference")  # Your checkout writes none.
             for news, at in history_of(payment):
-                billing.report_payment(invoice_id, news, reference=reference, at=at)
-
-
-def retry(invoice: Invoice, retry_id: str) -> None:
-    """Use this for `retry_own_invoice`, because Mollie promises no webhook for a won chargeback."""
-    for payment in payments_of(invoice):
-        on_webhook(payment.id)
-    billing.retry_own_invoice(invoice.id, retry_id=retry_id)
+                billing.report_payment(invoice_id, news, reference=reference_of(payment), at=at)

@@ -4,7 +4,7 @@ import importlib
 import socket
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any
 
@@ -23,6 +23,7 @@ SETTINGS = {
     "ADYEN_API_KEY": "key",
     "ADYEN_MERCHANT_ACCOUNT": "Shop",
     "ADYEN_HMAC_KEY": SECRET,
+    "ADYEN_RETURN_URL": "http://127.0.0.1/invoices",
     "MOLLIE_API_KEY": "test_key",
     "MOLLIE_WEBHOOK_URL": "http://127.0.0.1/webhook",
     "GOCARDLESS_ACCESS_TOKEN": "token",
@@ -50,6 +51,14 @@ class Shop:
         while (result := self.collect()).state.reason is billingd.ChargeReason.NOT_BEFORE:
             assert result.state.wait < 2
             time.sleep(result.state.wait)
+        return result
+
+    def collect_again(self) -> billingd.ChargeResult:
+        """Calls until an open attempt's request is repeated."""
+        until = time.monotonic() + 10
+        while (result := self.collect()).outcome is None:
+            assert time.monotonic() < until, result
+            time.sleep(0.1)
         return result
 
     def deliver(self, is_shuffled: bool = False) -> None:
@@ -82,14 +91,14 @@ class Shop:
 
     def lose_reply(self) -> Payment:
         self.mock.loses_next_reply = True
-        with pytest.raises(Exception, match="Connection aborted"):
-            self.collect()
+        assert isinstance(self.collect().outcome, billingd.NoAnswer)
         payment: Payment = self.mock.payments[-1]
         return payment
 
     def retry(self) -> billingd.ChargeResult:
         """The customer has entered a new card."""
-        self.recipe.billing.retry_own_invoice(self.invoice.id, retry_id=new_id("card"))
+        self.invoice = replace(self.invoice, method_id=new_id("card"))
+        self.recipe.billing.retry_own_invoice(self.invoice.id, retry_id=self.invoice.method_id)
         return self.collect()
 
     @property

@@ -47,6 +47,8 @@ class MoneyBack:
     amount: int
     at: int
     reversed_at: int | None = None
+    reinstated: int = 0
+    """The part of a lost dispute that has come back."""
 
 
 @dataclass
@@ -57,7 +59,10 @@ class Payment:
     status: Status
     created_at: int
     changed_at: int
-    is_stolen: bool = False
+    customer: str | None = None
+    currency: str = "EUR"
+    decline_code: str | None = None
+    """The provider's own code of a failure. `None`: lack of funds."""
     backs: list[MoneyBack] = field(default_factory=list)
 
 
@@ -87,11 +92,18 @@ class Mock(ABC):
         self.charge_requests: list[Request] = []
         self.reads = 0
         self.next_status: Status = "paid"
-        self.is_card_stolen = False
+        self.customer: str | None = "customer"
+        """Who makes the next payment."""
+        self.currency = "EUR"
+        self.decline_code: str | None = None
+        self.next_error: tuple[int, Json] | None = None
+        """The reply to the next charge, which then makes no payment."""
+        self.next_reply: tuple[int, Json] | None = None
+        """The reply to the next charge, after it has made its payment."""
         self.loses_next_reply = False
         self.was_lost_on_reused_connection = False
         self.fails_reads = False
-        self._clock = count(int(time.time()))
+        self._clock = count(int(time.time()) - 3600)  # It must not overtake the real clock.
 
     @abstractmethod
     def point(self, recipe: Any) -> None:
@@ -109,7 +121,8 @@ class Mock(ABC):
         """What the merchant has, by the provider's books."""
         paid = [payment for payment in self.payments if payment.status == "paid"]
         backs = [back for payment in paid for back in payment.backs if not back.reversed_at]
-        return sum(payment.amount for payment in paid) - sum(back.amount for back in backs)
+        taken = sum(back.amount - back.reinstated for back in backs)
+        return sum(payment.amount for payment in paid) - taken
 
     def now(self) -> int:
         """Each event has a second of its own."""
@@ -119,7 +132,8 @@ class Mock(ABC):
         at = self.now()
         payment_id = new_id(self.prefixes["payment"])
         status = status or self.next_status
-        payment = Payment(payment_id, amount, metadata, status, at, at, self.is_card_stolen)
+        details = self.customer, self.currency, self.decline_code
+        payment = Payment(payment_id, amount, metadata, status, at, at, *details)
         self.payments.append(payment)
         self.announce(payment, None)
         return payment
@@ -142,6 +156,10 @@ class Mock(ABC):
     def payment(self, payment_id: str) -> Payment:
         return next(payment for payment in self.payments if payment.id == payment_id)
 
+    def payments_of(self, customer: str) -> list[Payment]:
+        """Oldest first. No mock lists the whole account."""
+        return [payment for payment in self.payments if payment.customer == customer]
+
     @contextmanager
     def serving(self) -> Iterator[tuple[str, int]]:
         mock = self
@@ -163,8 +181,14 @@ class Mock(ABC):
                     mock.reads += 1
                 if request.method == "GET" and mock.fails_reads:
                     status, reply = 500, {"error": {"type": "gocardless", "message": "down"}}
+                elif is_charge and mock.next_error:
+                    status, reply = mock.next_error
+                    mock.next_error = None
                 else:
                     status, reply = mock.answer(request)
+                if is_charge and mock.next_reply:
+                    status, reply = mock.next_reply
+                    mock.next_reply = None
                 if is_charge and mock.loses_next_reply:
                     mock.loses_next_reply = False
                     mock.was_lost_on_reused_connection = self.is_reused

@@ -4,16 +4,32 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from billingd import ChargeReason
+from billingd import ChargeReason, Declined, NoAnswer, NotSent
 
 from .conftest import TOTAL, Shop
-from .mock import PAGE_SIZE, Mock, Status, new_id
+from .mock import PAGE_SIZE, Json, Mock, Status, new_id
 from .providers import Adyen, GoCardless, Mollie, Stripe
 
 everywhere = pytest.mark.parametrize("provider", [Stripe, Adyen, Mollie, GoCardless])
 with_look_up = pytest.mark.parametrize("provider", [Stripe, Mollie, GoCardless])
-with_list = pytest.mark.parametrize("provider", [Mollie, GoCardless])
 in_any_order = pytest.mark.parametrize("is_shuffled", [False, True])
+
+
+def stripe_error(status: int, **fields: str) -> tuple[int, Json]:
+    return status, {"error": {"type": "invalid_request_error", "message": "refused", **fields}}
+
+
+def adyen_error(status: int, code: str) -> tuple[int, Json]:
+    return status, {"status": status, "errorCode": code, "message": "refused"}
+
+
+def mollie_error(status: int) -> tuple[int, Json]:
+    return status, {"status": status, "detail": "refused"}
+
+
+def gocardless_error(status: int, kind: str, reason: str) -> tuple[int, Json]:
+    errors = [{"reason": reason, "message": "refused"}]
+    return status, {"error": {"type": kind, "code": status, "message": "refused", "errors": errors}}
 
 
 @everywhere
@@ -44,14 +60,176 @@ def test_a_decline_waits_and_the_next_attempt_pays(shop: Shop, is_shuffled: bool
     assert not shop.booked.needs_person
 
 
-@everywhere
-def test_a_dead_card_or_mandate_needs_a_person(shop: Shop) -> None:
+@pytest.mark.parametrize(
+    ("provider", "code", "is_final"),
+    [
+        (Stripe, "stolen_card", True),
+        (Stripe, "expired_card", True),
+        (Stripe, "authentication_required", True),
+        (Stripe, "do_not_honor", False),
+        (Adyen, "Blocked Card", True),
+        (Adyen, "Expired Card", True),
+        (Mollie, "inactive_card", True),
+        (Mollie, "card_expired", True),
+        (Mollie, "AC04", True),  # The bank account is closed.
+        (Mollie, "AM04", False),
+        (GoCardless, "bank_account_closed", True),
+        (GoCardless, "refer_to_payer", False),
+    ],
+)
+def test_only_a_dead_card_or_account_needs_a_person(shop: Shop, code: str, is_final: bool) -> None:
     shop.mock.next_status = "failed"
-    shop.mock.is_card_stolen = True
+    shop.mock.decline_code = code
     shop.collect()
     shop.deliver()
-    assert shop.collect().state.reason is ChargeReason.NEEDS_PERSON
+    expected = ChargeReason.NEEDS_PERSON if is_final else ChargeReason.NOT_BEFORE
+    assert shop.collect().state.reason is expected
     assert len(shop.mock.charge_requests) == 1
+    shop.mock.next_status = "paid"
+    shop.retry()
+    assert shop.collect().is_paid
+
+
+@pytest.mark.parametrize(
+    ("provider", "error", "code"),
+    [
+        (Stripe, stripe_error(400, code="resource_missing"), "resource_missing"),
+        (Stripe, stripe_error(400, code="amount_too_small"), "amount_too_small"),
+        (Stripe, stripe_error(400, message="It may not be used again."), "payment_method_detached"),
+        (Adyen, adyen_error(422, "800"), "contract_not_found"),
+        (Adyen, adyen_error(422, "803"), "payment_detail_not_found"),
+        (Mollie, mollie_error(410), "mandate_gone"),
+        (
+            GoCardless,
+            gocardless_error(422, "invalid_state", "mandate_is_inactive"),
+            "mandate_is_inactive",
+        ),
+        (GoCardless, gocardless_error(422, "validation_failed", "amount"), "validation_failed"),
+    ],
+)
+def test_a_new_card_is_charged_at_once_after_a_refusal(
+    shop: Shop, error: tuple[int, Json], code: str
+) -> None:
+    shop.mock.next_error = error
+    result = shop.collect()
+    assert result.outcome == Declined(code, never=True)
+    assert result.needs_person
+    shop.retry()
+    assert shop.collect().is_paid
+    assert (shop.mock.held, len(shop.mock.charge_requests)) == (TOTAL, 2)
+
+
+@pytest.mark.parametrize(
+    ("provider", "error"),
+    [
+        (Stripe, stripe_error(429, code="rate_limit")),
+        (Mollie, mollie_error(429)),
+        (GoCardless, gocardless_error(429, "invalid_api_usage", "rate_limit_exceeded")),
+    ],
+)
+def test_a_rate_limit_delays_a_charge_by_a_minute_at_most(
+    shop: Shop, error: tuple[int, Json]
+) -> None:
+    shop.mock.next_error = error
+    result = shop.collect()
+    assert isinstance(result.outcome, NotSent)
+    assert result.state.reason is ChargeReason.NOT_BEFORE and result.state.wait <= 60
+    assert len(shop.mock.charge_requests) == 1
+
+
+@pytest.mark.parametrize(
+    ("provider", "reply"),
+    [
+        (Stripe, stripe_error(500, type="api_error")),
+        (Stripe, stripe_error(400, code="a_new_code")),
+        (Adyen, adyen_error(500, "803")),
+        (Adyen, adyen_error(429, "000")),
+        (Mollie, mollie_error(503)),
+        (Mollie, mollie_error(422)),
+        (Mollie, (502, {})),
+        (GoCardless, gocardless_error(500, "gocardless", "internal_server_error")),
+        (GoCardless, gocardless_error(409, "invalid_state", "idempotent_creation_conflict")),
+        (GoCardless, (502, {})),
+    ],
+)
+def test_any_other_error_may_have_charged(shop: Shop, reply: tuple[int, Json]) -> None:
+    shop.mock.next_reply = reply
+    assert isinstance(shop.collect().outcome, NoAnswer)
+    result = shop.collect_when_due()
+    assert result.is_paid and not result.needs_person
+    assert shop.mock.held == TOTAL
+
+
+@with_look_up
+def test_a_running_debit_costs_one_request(shop: Shop) -> None:
+    shop.mock.next_status = "running"
+    shop.collect()
+    for _ in range(2 * PAGE_SIZE):
+        shop.mock.add(TOTAL, {"invoice_id": new_id("inv")})
+    shop.mock.reads = 0
+    assert shop.collect().state.reason is ChargeReason.PENDING
+    assert shop.mock.reads == 1
+
+
+@with_look_up
+def test_a_look_up_reads_no_other_customers_payments(shop: Shop) -> None:
+    shop.mock.customer = "another"
+    for _ in range(20 * PAGE_SIZE):
+        shop.mock.add(100, {"invoice_id": new_id("inv")})
+    shop.collect()
+    assert len(shop.mock.charge_requests) == 1
+    assert shop.mock.reads <= 5
+
+
+@with_look_up
+@pytest.mark.parametrize("status", ["paid", "running"])
+def test_a_payment_without_a_webhook_stops_the_first_charge(shop: Shop, status: Status) -> None:
+    shop.mock.add(TOTAL, {"invoice_id": shop.invoice.id}, status)
+    result = shop.collect()
+    assert result.state.reason is (ChargeReason.PAID if status == "paid" else ChargeReason.PENDING)
+    assert not result.needs_person and not shop.mock.charge_requests
+
+
+@pytest.mark.parametrize("provider", [Stripe, Mollie])
+@pytest.mark.parametrize("end", ["paid", "failed"])
+def test_an_old_jobs_debit_ends_without_a_webhook(shop: Shop, end: Status) -> None:
+    payment = shop.mock.add(TOTAL, {"invoice_id": shop.invoice.id}, "running")
+    assert shop.collect().state.reason is ChargeReason.PENDING
+    shop.mock.end(payment, end)
+    shop.collect()
+    result = shop.retry()
+    assert result.is_paid and not result.needs_person
+    assert shop.mock.held == TOTAL
+
+
+@with_look_up
+def test_a_failure_at_the_checkout_does_not_stop_the_first_charge(shop: Shop) -> None:
+    shop.mock.add(TOTAL, {"invoice_id": shop.invoice.id}, "failed")
+    shop.collect()
+    shop.deliver()
+    result = shop.collect()
+    assert result.is_paid and not result.needs_person
+
+
+@everywhere
+@pytest.mark.parametrize("has_webhook", [False, True])
+def test_a_payment_in_another_currency_needs_a_person(shop: Shop, has_webhook: bool) -> None:
+    shop.mock.currency = "USD"
+    if has_webhook or isinstance(shop.mock, Adyen):
+        shop.check_out("paid")
+        shop.deliver()
+    else:
+        shop.mock.add(TOTAL, {"invoice_id": shop.invoice.id}, "paid")
+    result = shop.collect()
+    assert result.needs_person and not result.is_paid
+    assert not shop.mock.charge_requests
+
+
+@pytest.mark.parametrize("provider", [Stripe, Adyen, Mollie])
+def test_yen_have_no_decimals(shop: Shop) -> None:
+    shop.invoice = replace(shop.invoice, currency="JPY")
+    assert shop.pay().currency == "JPY"
+    assert not shop.booked.needs_person
 
 
 @everywhere
@@ -86,6 +264,7 @@ def test_a_debit_from_the_checkout_blocks_attempts_until_it_ends(shop: Shop, end
     assert shop.collect().state.reason is ChargeReason.PENDING
     shop.mock.end(payment, end)
     shop.deliver(is_shuffled=True)
+    shop.collect()
     shop.retry()
     shop.deliver()
     assert shop.booked.paid_minor == shop.mock.held == TOTAL
@@ -124,36 +303,81 @@ def test_a_payment_on_the_second_page_wins_over_failures(shop: Shop, status: Sta
 
 
 @with_look_up
-def test_a_look_up_takes_no_other_payment(shop: Shop) -> None:
-    payment = shop.lose_reply()
-    shop.mock.payments.clear()  # The request has not arrived after all.
-    shop.mock.add(TOTAL, {**payment.metadata, "reference": "OTHER"}, "paid")
+def test_a_look_up_takes_no_other_invoices_payment(shop: Shop) -> None:
+    shop.mock.add(TOTAL, {"invoice_id": f"{shop.invoice.id}0", "reference": "OTHER"}, "paid")
     shop.mock.add(TOTAL, {}, "paid")
-    assert shop.collect().state.reason is ChargeReason.OUTCOME_UNKNOWN
+    shop.collect()
+    assert shop.collect().state.payment_id == shop.mock.payments[2].id
 
 
 @with_look_up
+def test_a_look_up_finds_the_attempt_by_its_reference_alone(shop: Shop) -> None:
+    del shop.lose_reply().metadata["invoice_id"]
+    assert shop.collect().is_paid
+    assert len(shop.mock.charge_requests) == 1
+
+
+@with_look_up
+def test_a_look_up_finds_a_payment_from_an_earlier_card(shop: Shop) -> None:
+    shop.lose_reply()
+    assert shop.retry().is_paid
+    assert len(shop.mock.charge_requests) == 1
+
+
+@pytest.mark.parametrize("provider", [Stripe])
 def test_a_run_calls_again_after_an_error(
     shop: Shop, common: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(common, "WAIT_AFTER_ERROR_S", 0.1)
     invoices = {name: replace(shop.invoice, id=name) for name in (new_id("inv"), new_id("inv"))}
-    shop.mock.loses_next_reply = True
-    common.run(invoices, invoices.get, shop.recipe.collect)
+    errors = [ConnectionError("the database is down")]
+
+    def read_invoice(name: str) -> object:
+        if errors:
+            raise errors.pop()
+        return invoices[name]
+
+    common.run(invoices, read_invoice, shop.recipe.collect)
     assert shop.mock.held == 2 * TOTAL
     assert [common.billing.get_own_invoice(name).due_minor for name in invoices] == [0, 0]
 
 
 @with_look_up
-def test_a_look_up_raises_while_the_provider_is_down(shop: Shop) -> None:
-    shop.lose_reply()
+@pytest.mark.parametrize("is_open", [False, True])
+def test_a_look_up_raises_while_the_provider_is_down(shop: Shop, is_open: bool) -> None:
+    if is_open:
+        shop.lose_reply()
     shop.mock.fails_reads = True
     with pytest.raises(Exception, match="down"):
         shop.collect()
-    assert len(shop.mock.charge_requests) == 1
+    assert len(shop.mock.charge_requests) == is_open
 
 
-@with_list
+@with_look_up
+def test_a_look_up_finds_refunds_and_their_failures(shop: Shop) -> None:
+    payment = shop.lose_reply()
+    failed = shop.mock.take_back(payment, "refund", 1000)
+    for _ in range(PAGE_SIZE):
+        shop.mock.take_back(payment, "refund", 100)
+    shop.mock.reverse(payment, failed)
+    shop.collect()
+    assert TOTAL - shop.booked.refunded_minor == shop.mock.held == TOTAL - PAGE_SIZE * 100
+    shop.deliver()
+    assert TOTAL - shop.booked.refunded_minor == shop.mock.held
+
+
+@with_look_up
+def test_a_retry_finds_a_win_that_had_no_webhook(shop: Shop) -> None:
+    payment = shop.pay()
+    chargeback = shop.mock.take_back(payment, "chargeback", TOTAL)
+    shop.deliver()
+    shop.mock.reverse(payment, chargeback)
+    result = shop.retry()
+    assert result.is_paid and not result.needs_person
+    assert (shop.mock.held, len(shop.mock.charge_requests)) == (TOTAL, 1)
+
+
+@with_look_up
 def test_a_look_up_finds_a_chargeback(shop: Shop) -> None:
     payment = shop.lose_reply()
     chargeback = shop.mock.take_back(payment, "chargeback", TOTAL)
@@ -169,12 +393,14 @@ def test_a_look_up_finds_a_chargeback(shop: Shop) -> None:
 
 
 @with_look_up
-def test_a_running_debit_hides_no_success_with_its_reference(shop: Shop) -> None:
+def test_a_failed_debit_hides_no_success_with_its_reference(shop: Shop) -> None:
     shop.mock.next_status = "running"
     shop.collect()
     shop.mock.add(TOTAL, shop.mock.payments[0].metadata, "paid")  # A restore has lost it.
-    assert shop.collect().needs_person
+    shop.mock.end(shop.mock.payments[0], "failed")
+    shop.collect()
     assert shop.booked.paid_minor == shop.mock.held == TOTAL
+    assert len(shop.mock.charge_requests) == 1
 
 
 @with_look_up
@@ -262,7 +488,11 @@ def test_a_library_reaches_only_its_mock(shop: Shop, provider: type[Mock]) -> No
     other = provider()
     with other.serving() as address:
         other.point(shop.recipe)
-        with pytest.raises(Exception, match="is not the mock"):
-            shop.collect()
-    assert not other.charge_requests
-    assert shop.refused.pop() == address
+        if provider is Adyen:  # It has no look-up, so its first request is that of `send`.
+            assert isinstance(shop.collect().outcome, NoAnswer)
+        else:
+            with pytest.raises(Exception, match="is not the mock"):
+                shop.collect()
+    assert not other.charge_requests and not other.reads
+    assert set(shop.refused) == {address}
+    shop.refused.clear()

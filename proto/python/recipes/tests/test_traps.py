@@ -3,9 +3,10 @@
 import json
 
 import pytest
-from billingd import ChargeReason
+from billingd import ChargeReason, Declined, NoAnswer, NotSent
 
 from .conftest import TOTAL, Shop
+from .mock import MoneyBack, new_id
 from .providers import Adyen, GoCardless, Mollie, Stripe
 
 stripe = pytest.mark.parametrize("provider", [Stripe])
@@ -23,6 +24,91 @@ def test_a_declined_intent_is_cancelled(shop: Shop, is_reply_lost: bool) -> None
     shop.collect()
     [payment] = shop.mock.payments
     assert shop.mock.cancelled == {payment.id}
+
+
+@stripe
+@pytest.mark.parametrize("metadata", [{}, {"reference": "of an old job"}])
+def test_a_look_up_cancels_no_intent_of_others(shop: Shop, metadata: dict[str, str]) -> None:
+    shop.mock.add(TOTAL, {"invoice_id": shop.invoice.id, **metadata}, "failed")
+    assert shop.collect().is_paid
+    assert not shop.mock.cancelled
+
+
+@stripe
+def test_a_lost_request_is_repeated_with_its_key(shop: Shop) -> None:
+    shop.mock.next_error = 503, {"error": {"message": "down"}}
+    assert isinstance(shop.collect().outcome, NoAnswer)
+    assert shop.collect_again().is_paid
+    first, second = shop.mock.charge_requests
+    assert first.key == second.key
+
+
+@stripe
+def test_a_repeated_decline_finds_its_intent_cancelled(shop: Shop) -> None:
+    shop.mock.next_status = "failed"
+    shop.lose_reply()
+    assert shop.collect_again().outcome == Declined("insufficient_funds")
+    assert len(shop.mock.payments) == 1
+
+
+@stripe
+@pytest.mark.parametrize("code", ["insufficient_funds", "account_closed"])
+def test_a_debit_is_repeated_only_for_lack_of_funds(shop: Shop, code: str) -> None:
+    shop.mock.next_status = "running"
+    shop.mock.method_type = "sepa_debit"
+    shop.mock.decline_code = code
+    shop.collect()
+    shop.mock.end(shop.mock.payments[0], "failed")
+    expected = ChargeReason.NEEDS_PERSON if code == "account_closed" else ChargeReason.NOT_BEFORE
+    assert shop.collect().state.reason is expected
+
+
+@stripe
+@pytest.mark.parametrize("method", ["ideal", "sepa_debit"])
+@pytest.mark.parametrize("is_known", [False, True])
+def test_a_running_checkout_that_fails_frees_the_invoice(
+    shop: Shop, method: str, is_known: bool
+) -> None:
+    shop.mock.method_type = method
+    payment = shop.check_out("running")
+    if is_known:
+        shop.deliver()
+        assert shop.collect().state.reason is ChargeReason.PENDING
+    shop.mock.end(payment, "failed")
+    shop.deliver(is_shuffled=True)
+    shop.collect()
+    assert shop.retry().is_paid
+    assert shop.mock.held == TOTAL and not shop.mock.cancelled
+
+
+@stripe
+@pytest.mark.parametrize("news", ["in order", "shuffled", "from the look-up"])
+def test_a_dispute_that_is_lost_after_a_part_refund_stays_lost(shop: Shop, news: str) -> None:
+    payment = shop.lose_reply() if news == "from the look-up" else shop.pay()
+    shop.mock.take_back(payment, "refund", 500)
+    dispute = shop.mock.take_back(payment, "chargeback", TOTAL)
+    dispute.reinstated = 500
+    shop.mock.announce(payment, dispute)
+    if news != "from the look-up":
+        shop.deliver(is_shuffled=news == "shuffled")
+    result = shop.collect()
+    assert result.needs_person and not result.is_paid
+    assert shop.booked.paid_minor - shop.booked.refunded_minor == shop.mock.held == 0
+    assert shop.booked.due_minor == TOTAL - 500
+
+
+@stripe
+@pytest.mark.parametrize(("status", "paid"), [("won", TOTAL), ("lost", 0)])
+def test_in_another_currency_only_a_won_dispute_is_reversed(
+    shop: Shop, status: str, paid: int
+) -> None:
+    payment = shop.pay()
+    dispute = shop.mock.shown_back(payment, shop.mock.take_back(payment, "chargeback", TOTAL))
+    moves = [{"amount": -7000, "currency": "cad"}, {"amount": 6900, "currency": "cad"}]
+    dispute.update(status=status, balance_transactions=moves)
+    shop.mock.queue("charge.dispute.funds_reinstated", dispute)
+    shop.deliver()
+    assert shop.booked.paid_minor == paid
 
 
 @stripe
@@ -72,10 +158,65 @@ def test_a_second_chargeback_has_the_first_ones_id(shop: Shop, is_shuffled: bool
 
 
 @adyen
-def test_a_failed_capture_needs_a_person(shop: Shop) -> None:
-    shop.mock.queue("CAPTURE_FAILED", shop.pay())
+@pytest.mark.parametrize("code", ["CAPTURE_FAILED", "CAPTURE"])
+def test_a_failed_capture_needs_a_person(shop: Shop, code: str) -> None:
+    payment = shop.pay()
+    shop.mock.queue("CAPTURE", payment)
+    shop.deliver()
+    assert not shop.collect().needs_person
+    payment.status = "failed"
+    shop.mock.queue(code, payment)
     shop.deliver()
     assert shop.collect().needs_person
+
+
+@adyen
+@pytest.mark.parametrize(
+    "code", ["SETTLED_REVERSED", "PREARBITRATION_LOST", "SCHEME_ARBITRATION_LOST"]
+)
+def test_money_that_adyen_takes_back_is_due_again(shop: Shop, code: str) -> None:
+    back = MoneyBack("chargeback", new_id("77"), TOTAL, shop.mock.now())
+    shop.mock.queue(code, shop.pay(), back)
+    shop.deliver(is_shuffled=True)
+    assert shop.collect().needs_person
+    assert shop.booked.due_minor == TOTAL
+
+
+@adyen
+def test_a_request_has_each_field_that_adyen_requires(shop: Shop) -> None:
+    shop.collect()
+    fields = json.loads(shop.mock.charge_requests[0].body)
+    required = "amount", "merchantAccount", "paymentMethod", "reference", "returnUrl"
+    assert all(fields.get(name) for name in required)
+
+
+@adyen
+def test_the_result_error_is_a_decline(shop: Shop) -> None:
+    shop.mock.next_status = "failed"
+    shop.mock.failure_result = "Error"
+    assert shop.collect().state.reason is ChargeReason.NOT_BEFORE
+
+
+@adyen
+def test_a_closed_offer_frees_the_invoice(shop: Shop) -> None:
+    payment = shop.check_out("running")
+    assert shop.collect().state.reason is ChargeReason.PENDING
+    payment.status = "failed"
+    shop.mock.queue("OFFER_CLOSED", payment)
+    shop.deliver()
+    assert shop.retry().is_paid
+    assert shop.mock.held == TOTAL
+
+
+@adyen
+def test_an_offer_that_closes_after_the_charge_needs_no_person(shop: Shop) -> None:
+    shop.pay()
+    payment = shop.check_out("failed")
+    shop.mock.webhooks.clear()
+    shop.mock.queue("OFFER_CLOSED", payment)
+    shop.deliver()
+    result = shop.collect()
+    assert result.is_paid and not result.needs_person
 
 
 @adyen
@@ -104,6 +245,7 @@ def test_a_forged_webhook_only_reads_the_payment(shop: Shop) -> None:
     shop.mock.next_status = "running"
     shop.collect()
     payment = shop.mock.payments[0]
+    shop.mock.reads = 0
     with pytest.raises(ValueError):
         shop.recipe.on_webhook(f"{payment.id}/refunds")
     assert shop.mock.reads == 0
@@ -111,15 +253,32 @@ def test_a_forged_webhook_only_reads_the_payment(shop: Shop) -> None:
     assert shop.booked.state.reason is ChargeReason.PENDING
 
 
-@mollie
-def test_a_retry_finds_a_win_that_had_no_webhook(shop: Shop) -> None:
+@gocardless
+def test_a_mandate_of_another_customer_is_not_charged(shop: Shop) -> None:
+    shop.mock.mandate_owner = "another"
+    assert shop.collect().outcome == Declined("mandate_of_another_customer", never=True)
+    assert not shop.mock.charge_requests
+
+
+@gocardless
+def test_a_mandate_that_cannot_be_read_is_not_charged(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(shop.recipe, "look_up", lambda *_: [])
+    shop.mock.fails_reads = True
+    assert isinstance(shop.collect().outcome, NotSent)
+    assert not shop.mock.charge_requests
+
+
+@gocardless
+def test_a_retry_finds_a_returned_debit_that_runs_again(shop: Shop) -> None:
     payment = shop.pay()
-    chargeback = shop.mock.take_back(payment, "chargeback", TOTAL)
+    shop.mock.end(payment, "failed")
     shop.deliver()
-    shop.mock.reverse(payment, chargeback)
-    shop.recipe.retry(shop.invoice, "new card")
-    assert shop.collect().is_paid
-    assert shop.mock.held == TOTAL
+    payment.status = "running"
+    shop.mock.queue("payment", payment.id, "resubmission_requested")
+    assert not shop.retry().is_paid
+    assert len(shop.mock.charge_requests) == 1
 
 
 @gocardless
