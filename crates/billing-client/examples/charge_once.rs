@@ -10,7 +10,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use std::{env, process};
 
 use billing_client::{
-    ChargeOutcome, Client, LookUp, LookUpOutcome, OwnCharge, PaymentNews, PaymentStatus, Permission,
+    ChargeOutcome, Client, Found, LookUp, LookUpOutcome, OwnCharge, PaymentNews, PaymentStatus,
+    Permission,
 };
 use billing_testkit::http::{Request, Response};
 use serde_json::{Value, json};
@@ -68,8 +69,7 @@ async fn main() -> Result<(), AnyError> {
 
 /// Calls billingd once for the invoice, and returns when to call again. None: never.
 async fn collect(client: &Client, id: &str, invoice: &OwnCharge, holder: &str) -> Option<Duration> {
-    let send = |permission| charge(id, permission);
-    let result = client.charge_once_with_look_up(invoice, holder, send, look_up);
+    let result = client.charge_once_with_look_up(invoice, holder, charge, look_up);
     match result.await {
         Ok(result) => {
             if result.is_paid() {
@@ -94,7 +94,10 @@ async fn collect(client: &Client, id: &str, invoice: &OwnCharge, holder: &str) -
 fn status_of(payment: &Value) -> Result<PaymentStatus, AnyError> {
     let id = text(payment, "id")?;
     match text(payment, "status")? {
-        "succeeded" => Ok(PaymentStatus::charged(id)),
+        "succeeded" => Ok(PaymentStatus::Charged {
+            payment_id: id.to_owned(),
+            amount_minor: payment["amount_minor"].as_i64(),
+        }),
         "pending" => Ok(PaymentStatus::pending(id)),
         // Only a final failure counts.
         "failed" if payment["will_retry"] == true => Ok(PaymentStatus::pending(id)),
@@ -103,50 +106,67 @@ fn status_of(payment: &Value) -> Result<PaymentStatus, AnyError> {
     }
 }
 
-/// Sends the one request. Every error passes, because a lost connection does not prove that nothing
-/// was sent. billingd then treats the outcome as unknown.
-async fn charge(invoice_id: &str, permission: Permission) -> Result<ChargeOutcome, AnyError> {
+/// Sends the one request. After an error, billingd assumes that it may still leave.
+async fn charge(permission: Permission) -> Result<ChargeOutcome, AnyError> {
     let request = Request::new("POST /charges").json(&json!({
-        "invoice_id": invoice_id,
+        "invoice_id": permission.invoice_id(),
+        "customer_id": permission.customer_id(),
         "amount_minor": permission.amount_minor(),
+        "currency": permission.currency(),
         "reference": permission.reference(),
     }));
-    let response = call_provider(request).await?;
-    let body = response.json()?;
+    // The library's own error says that the request is over, but not that nothing was charged.
+    let Ok(response) = call_provider(request).await else {
+        return Ok(ChargeOutcome::no_answer("no response"));
+    };
     match response.status {
-        200 => Ok(status_of(&body)?.into()),
+        200 => Ok(status_of(&response.json()?)?.into()),
         // The provider has refused, and made no payment.
-        402 => Ok(ChargeOutcome::declined(text(&body, "code")?)),
+        402 => Ok(ChargeOutcome::declined(text(&response.json()?, "code")?)),
+        // Only if your provider documents that its rate limit charges nothing.
+        429 => Ok(ChargeOutcome::not_sent("the rate limit")),
+        status @ 500..600 => Ok(ChargeOutcome::no_answer(&format!("status {status}"))),
         status => Err(format!("the provider has answered {status}").into()),
     }
 }
 
-/// Reads all payments with the attempt's reference, on all pages. A success wins, then a running
-/// payment, and only then a failure. Only an empty list means "no payment". After an error, nothing
-/// changes.
-async fn look_up(attempt: LookUp) -> Result<LookUpOutcome, AnyError> {
-    let reference = attempt.reference().ok_or("sends_reference is not set")?;
-    let mut payments = Vec::new();
-    let mut next_page = Some(format!("/payments?reference={reference}"));
+/// Lists all that the provider has for the invoice, on all pages, and billingd ranks it. After an
+/// error, nothing is charged.
+async fn look_up(asked: LookUp) -> Result<LookUpOutcome, AnyError> {
+    let mut all = Vec::new();
+    let mut next_page = Some(format!("/payments?invoice_id={}", asked.invoice_id()));
     while let Some(path) = next_page {
         let request = Request::new(&format!("GET {path}"));
         let page = call_provider(request).await?.ok()?.json()?;
         for payment in list(&page, "payments")? {
-            payments.push(status_of(payment)?);
+            all.push(found(payment)?);
         }
         next_page = page["next_page"].as_str().map(str::to_owned);
     }
-    let best = payments.into_iter().min_by_key(|status| match status {
-        PaymentStatus::Charged { .. } => 0,
-        PaymentStatus::Pending { .. } => 1,
-        PaymentStatus::Failed { payment_id, .. } if attempt.payment_id() == Some(payment_id) => 2,
-        _ => 3,
-    });
-    Ok(best.map_or(LookUpOutcome::NoPayment, Into::into))
+    Ok(all.into())
 }
 
-/// Reports a bank's returns, the shop's refunds, and the reversals of both, because no look-up runs
-/// for a paid invoice. A repeat changes nothing. A webhook handler would make the same call.
+/// A payment from the checkout has no reference. Its customer, currency and amount then show that it
+/// pays this invoice.
+fn found(payment: &Value) -> Result<Found, AnyError> {
+    let id = text(payment, "id")?;
+    let reference = payment["reference"].as_str();
+    let amount_minor = payment["amount_minor"].as_i64().ok_or("no amount_minor")?;
+    let mut found = match text(payment, "status")? {
+        "returned" => Found::returned(id, text(payment, "return_id")?, amount_minor, reference),
+        "refunded" => Found::refunded(id, text(payment, "return_id")?, amount_minor, reference),
+        _ => Found::new(status_of(payment)?, reference),
+    };
+    if let Some(unix_ms) = payment["at_unix_ms"].as_u64() {
+        found = found.at(UNIX_EPOCH + Duration::from_millis(unix_ms));
+    }
+    Ok(found
+        .customer_id(text(payment, "customer_id")?)
+        .currency(text(payment, "currency")?))
+}
+
+/// Reports a bank's returns, the shop's refunds, and the reversals of both, because billingd checks a
+/// payment only once. A repeat changes nothing. A webhook handler would make the same call.
 async fn report_returns(client: &Client) -> Result<(), AnyError> {
     let response = call_provider(Request::new("GET /returns")).await?;
     let body = response.ok()?.json()?;

@@ -132,7 +132,7 @@ pub use events::EventsError;
 pub use guard::{AcquireOptions, LeaseGuard};
 pub use invoices::Submitted;
 pub use own_charge::{
-    ChargeError, ChargeOutcome, ChargeResult, LookUp, LookUpOutcome, OwnCharge, OwnEntry,
+    ChargeError, ChargeOutcome, ChargeResult, Found, LookUp, LookUpOutcome, OwnCharge, OwnEntry,
     PaymentFailure, PaymentNews, PaymentStatus, Permission,
 };
 pub use release::RELEASE_MIN;

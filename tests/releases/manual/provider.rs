@@ -54,6 +54,7 @@ async fn answer(mut calls: mpsc::Receiver<Call>, books: Arc<Mutex<ProviderBooks>
                 json!({"id": id, "status": "succeeded"})
             }
             Action::Search(reference) => books.search(&reference),
+            Action::SearchInvoice(id) => books.search_invoice(&id),
             Action::ListReturns => json!({"returns": []}),
         };
         // The caller may have given up.

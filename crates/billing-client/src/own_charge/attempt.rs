@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_proto::v1::finish_request::Outcome;
+use billing_proto::v1::finish_request::{NoAnswer, Outcome, Unknown};
 use billing_proto::{Failure, v1};
 use billing_types::FencingToken;
 use tokio::runtime::Handle;
@@ -45,8 +45,6 @@ impl OwnAttempt {
             permission.token(),
             Duration::from_millis(permission.granted.expires_in_ms),
         );
-        // A task or a thread of such a function may go on, so this report does not say that it has
-        // ended.
         let interrupted = "the application's function has panicked, or was cancelled";
         let unknown = ChargeOutcome::Unknown(interrupted.to_owned()).to_wire();
         let key = &permission.granted.key;
@@ -63,11 +61,9 @@ impl OwnAttempt {
         }
     }
 
-    /// Reports the outcome of a function that has ended. If this future is dropped, the report goes
-    /// on in the background.
+    /// Reports the outcome of a function that has returned. If this future is dropped, the report
+    /// goes on in the background.
     pub async fn finish(mut self, outcome: ChargeOutcome) -> Result<ChargeResult, ChargeError> {
-        let mut request = last_report(&self.key, self.token, &outcome);
-        // A look-up would search for a name that was not sent, so its "no payment" needs a person.
         let has_sent_other_name = self.usage.has_read_only_other_name(self.sends_reference);
         if has_sent_other_name {
             tracing::warn!(
@@ -76,7 +72,18 @@ impl OwnAttempt {
                  find this attempt"
             );
         }
-        request.function_ended = !self.usage.is_still_running() && !has_sent_other_name;
+        let stated = match outcome.to_wire() {
+            // A look-up would search for a name that was not sent, so its "no payment" needs a
+            // person.
+            Outcome::NoAnswer(NoAnswer { detail }) if has_sent_other_name => {
+                Outcome::Unknown(Unknown { detail })
+            }
+            stated => stated,
+        };
+        let request = v1::FinishRequest {
+            function_ended: !has_sent_other_name && !matches!(stated, Outcome::Unknown(_)),
+            ..report(&self.key, self.token, stated)
+        };
         self.unreported = Some(request.clone());
         let reported = self
             .client
@@ -118,13 +125,6 @@ pub(super) fn report(key: &str, token: FencingToken, outcome: Outcome) -> v1::Fi
         outcome: Some(outcome),
         ..Default::default()
     }
-}
-
-/// Builds the report of a holder that sends nothing any more.
-fn last_report(key: &str, token: FencingToken, outcome: &ChargeOutcome) -> v1::FinishRequest {
-    let mut request = report(key, token, outcome.to_wire());
-    request.function_ended = true;
-    request
 }
 
 impl Client {

@@ -76,7 +76,13 @@ impl Client {
         let reply = reply?;
         match reply.value.answer.ok_or_else(|| missing("answer"))? {
             begin_response::Answer::Refusal(state) => Ok(Answer::Refused(state)),
-            begin_response::Answer::Permission(granted) => {
+            begin_response::Answer::Permission(mut granted) => {
+                // A node of version 0.8 leaves these empty.
+                if granted.invoice_id.is_empty() {
+                    granted.invoice_id = request.invoice_id;
+                    granted.customer_id = request.customer_id;
+                    granted.currency = request.currency;
+                }
                 // The cluster has measured both times when it applied the copy that was answered.
                 let end = |ms| reply.sent_at + self.inner.margin.usable(Duration::from_millis(ms));
                 Ok(Answer::Permitted(Permission {

@@ -1,34 +1,76 @@
-//! Lets the application look up an attempt whose outcome is unknown or pending, and reports what it
-//! finds. The cluster decides when to ask, and what the answer proves.
+//! Runs the application's look-up whenever the cluster asks for it, and reports what it finds. The
+//! cluster decides when to ask, and what the answer proves: see docs/internals/look-ups.md.
 
 use std::error::Error;
 use std::future::Future;
-use std::time::Duration;
+use std::panic::AssertUnwindSafe;
 
-use billing_proto::Failure;
-use billing_proto::v1::answer_look_up_request::{Answer as Found, Failed, NoPayment};
 use billing_proto::v1::{self, ChargeReason};
+use futures::FutureExt;
 
 use super::begin::Answer;
-use super::news::PaymentNews;
-use super::status::PaymentStatus;
-use super::types::{
-    ChargeError, ChargeOutcome, ChargeResult, OwnCharge, PaymentFailure, Permission,
-    charged_to_wire, pending_to_wire, wait_ms,
-};
+use super::found::LookUpOutcome;
+use super::types::{ChargeError, ChargeOutcome, ChargeResult, OwnCharge, Permission};
 use crate::client::Client;
 
-/// The attempt that the application is to find at its provider.
+/// How many look-ups may come before one permission. A ledger that has lost entries asks about one
+/// reference after the other. At the limit, the call returns its refusal, and the next one goes on.
+const LOOK_UPS_MAX: usize = 32;
+
+/// The invoice whose payments the application is to find at its provider.
 ///
-/// It has only the name that [`OwnCharge`] says you send. A search for the other one would find no
-/// payment, and the customer would pay again.
+/// It also names one attempt: an earlier one, or else the next. It has only the name that
+/// [`OwnCharge`] says you send. A search for the other one would find no payment, and the customer
+/// would pay again.
 #[derive(Clone, Debug)]
 pub struct LookUp {
     state: v1::ChargeState,
+    invoice_id: String,
     sends_reference: bool,
 }
 
 impl LookUp {
+    fn new(request: &v1::BeginRequest, asked: &v1::ChargeState) -> Self {
+        let mut state = asked.clone();
+        // A node of version 0.8 leaves these empty.
+        if state.customer_id.is_empty() {
+            state.customer_id.clone_from(&request.customer_id);
+            state.currency.clone_from(&request.currency);
+        }
+        Self {
+            state,
+            invoice_id: request.invoice_id.clone(),
+            sends_reference: request.sends_reference,
+        }
+    }
+
+    /// The invoice. Search by this exact id.
+    #[must_use]
+    pub fn invoice_id(&self) -> &str {
+        &self.invoice_id
+    }
+
+    /// The recorded customer, whose payments you are to search.
+    #[must_use]
+    pub fn customer_id(&self) -> &str {
+        &self.state.customer_id
+    }
+
+    /// The ISO 4217 code of the recorded currency.
+    #[must_use]
+    pub fn currency(&self) -> &str {
+        &self.state.currency
+    }
+
+    /// Whether the attempt is pending, or its outcome is unknown.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        matches!(
+            self.state.reason(),
+            ChargeReason::OutcomeUnknown | ChargeReason::Pending
+        )
+    }
+
     /// The key of the attempt's permission. None: you have set [`OwnCharge::sends_reference`].
     #[must_use]
     pub fn key(&self) -> Option<&str> {
@@ -42,156 +84,32 @@ impl LookUp {
         self.sends_reference.then_some(&self.state.reference)
     }
 
-    /// The provider's id of the pending payment. None: the outcome is unknown.
+    /// The provider's id of the pending payment. None: search for the payments.
     #[must_use]
     pub fn payment_id(&self) -> Option<&str> {
-        Some(self.state.payment_id.as_str()).filter(|id| !id.is_empty())
-    }
-}
-
-/// What the provider shows of an attempt. Read all payments with its name, on all pages. If one of
-/// them has succeeded or is pending, answer with that one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum LookUpOutcome {
-    /// The customer was charged.
-    Charged {
-        /// The provider's id of the payment.
-        payment_id: String,
-        /// The amount that the provider took. None: the amount of the permission.
-        amount_minor: Option<i64>,
-    },
-    /// The provider has not decided yet.
-    Pending {
-        /// The provider's id of the payment.
-        payment_id: String,
-        /// The time until its expected end.
-        expected_in: Option<Duration>,
-    },
-    /// The payment has failed for good. Unless it is the pending one, that counts as `NoPayment`,
-    /// but [`PaymentFailure::never`] holds.
-    Failed {
-        /// The provider's id of the payment.
-        payment_id: String,
-        /// Why, and when the next attempt may follow.
-        failure: PaymentFailure,
-    },
-    /// The provider has answered, and shows no payment.
-    NoPayment,
-    /// The payment has succeeded, and the bank has taken money back. The invoice needs a person.
-    Returned {
-        /// The provider's id of the payment.
-        payment_id: String,
-        /// The provider's id of the return, as in [`PaymentNews::returned`].
-        return_id: String,
-        /// What has gone back.
-        amount_minor: i64,
-    },
-    /// The payment has succeeded, and you have given money back. See [`PaymentNews::refunded`].
-    ///
-    /// [`PaymentNews::refunded`]: crate::PaymentNews::refunded
-    Refunded {
-        /// The provider's id of the payment.
-        payment_id: String,
-        /// The provider's id of the refund, as in [`PaymentNews::refunded`].
-        refund_id: String,
-        /// What has gone back.
-        amount_minor: i64,
-    },
-}
-
-impl From<PaymentStatus> for LookUpOutcome {
-    fn from(status: PaymentStatus) -> Self {
-        match status {
-            PaymentStatus::Charged {
-                payment_id,
-                amount_minor,
-            } => Self::Charged {
-                payment_id,
-                amount_minor,
-            },
-            PaymentStatus::Pending {
-                payment_id,
-                expected_in,
-            } => Self::Pending {
-                payment_id,
-                expected_in,
-            },
-            PaymentStatus::Failed {
-                payment_id,
-                failure,
-            } => Self::Failed {
-                payment_id,
-                failure,
-            },
-        }
-    }
-}
-
-impl LookUpOutcome {
-    /// The customer has paid the amount of the permission.
-    #[must_use]
-    pub fn charged(payment_id: &str) -> Self {
-        Self::Charged {
-            payment_id: payment_id.to_owned(),
-            amount_minor: None,
-        }
-    }
-
-    /// The provider has not decided about this payment yet.
-    #[must_use]
-    pub fn pending(payment_id: &str) -> Self {
-        Self::Pending {
-            payment_id: payment_id.to_owned(),
-            expected_in: None,
-        }
-    }
-
-    /// The payment has failed with this code, and the next attempt may follow after a day.
-    #[must_use]
-    pub fn failed(payment_id: &str, code: &str) -> Self {
-        Self::Failed {
-            payment_id: payment_id.to_owned(),
-            failure: PaymentFailure::new(code),
-        }
-    }
-
-    /// The payment has succeeded, and the bank has taken this amount back.
-    #[must_use]
-    pub fn returned(payment_id: &str, return_id: &str, amount_minor: i64) -> Self {
-        Self::Returned {
-            payment_id: payment_id.to_owned(),
-            return_id: return_id.to_owned(),
-            amount_minor,
-        }
-    }
-
-    /// The payment has succeeded, and you have given this amount back.
-    #[must_use]
-    pub fn refunded(payment_id: &str, refund_id: &str, amount_minor: i64) -> Self {
-        Self::Refunded {
-            payment_id: payment_id.to_owned(),
-            refund_id: refund_id.to_owned(),
-            amount_minor,
-        }
+        let is_pending = self.state.reason() == ChargeReason::Pending;
+        Some(self.state.payment_id.as_str()).filter(|id| is_pending && !id.is_empty())
     }
 }
 
 impl Client {
-    /// Like [`Client::charge_once`], and calls `look_up` first if an earlier attempt is pending or
-    /// its outcome is unknown. If that shows that nothing was charged, the same call goes on to
-    /// `send`. Needs [`OwnCharge::in_flight`].
+    /// Like [`Client::charge_once`], and calls `look_up` before each attempt. It also calls it for an
+    /// attempt that is pending or unknown, and to check a new payment. So it may call several
+    /// clones of `look_up`, one after the other. Needs [`OwnCharge::in_flight`].
     ///
     /// `look_up` must ask the provider, and send no payment. If it returns an error or panics,
-    /// nothing changes. "No payment" counts only if each holder's `send` has returned, and the time
-    /// in flight has passed since. After a crash, a panic or a cancellation of `send`, a look-up
-    /// can find the payment, but only a person can say that there is none.
+    /// nothing is charged. If it does so in a check, the call's result stays as it is.
+    ///
+    /// "No payment" ends an unknown attempt only if `send` has returned
+    /// [`ChargeOutcome::NoAnswer`], the time in flight has passed since, and this provider's look-up
+    /// has found a payment before. After an error, a crash, a panic or a cancellation of `send`, a
+    /// look-up can find the payment, but only a person can say that there is none.
     pub async fn charge_once_with_look_up<Sent, Looked>(
         &self,
         charge: &OwnCharge,
         holder: &str,
         send: impl FnOnce(Permission) -> Sent,
-        look_up: impl FnOnce(LookUp) -> Looked,
+        look_up: impl FnOnce(LookUp) -> Looked + Clone,
     ) -> Result<ChargeResult, ChargeError>
     where
         Sent: Future<Output = Result<ChargeOutcome, Box<dyn Error + Send + Sync>>>,
@@ -199,88 +117,96 @@ impl Client {
     {
         let mut charge = charge.clone();
         charge.request.has_look_up = true;
-        let begin = || async {
+        let mut look_ups = 0;
+        let mut open_key = None;
+        let answer = loop {
             let answer = self.begin_own_charge(&charge, holder).await;
-            answer.map_err(ChargeError::NotBegun)
-        };
-        let answer = match begin().await? {
-            Answer::Refused(asked) if !asked.look_up_ticket.is_empty() => {
-                let attempt = LookUp {
-                    state: asked.clone(),
-                    sends_reference: charge.request.sends_reference,
-                };
-                let found = look_up(attempt).await;
-                let found = found.map_err(|error| ChargeError::LookUpFailed(error.to_string()))?;
-                let invoice_id = &charge.request.invoice_id;
-                let state = self.report_look_up(invoice_id, &asked, found).await;
-                let state = state.map_err(ChargeError::NotBegun)?;
-                let is_free = state.reason() == ChargeReason::NotBefore && state.wait_ms == 0;
-                // The answer does not know that the lease is this caller's.
-                let is_own_lease =
-                    state.reason() == ChargeReason::Held && charge.request.token != 0;
-                if is_free || is_own_lease {
-                    begin().await?
-                } else {
-                    Answer::Refused(state)
-                }
+            let asked = match answer.map_err(ChargeError::NotBegun)? {
+                Answer::Refused(state) if awaits_look_up(&state) => state,
+                answer => break answer,
+            };
+            let question = LookUp::new(&charge.request, &asked);
+            // Under the caller's own lease, only the next Begin shows that an attempt is still open.
+            let is_still_open = question.is_open() && open_key.as_ref() == Some(&asked.key);
+            if is_still_open || look_ups == LOOK_UPS_MAX {
+                return Ok(ChargeResult::refused(asked));
             }
-            answer => answer,
+            look_ups += 1;
+            open_key = question.is_open().then(|| asked.key.clone());
+            let state = self.run_look_up(&asked, question, look_up.clone()).await?;
+            if !may_be_free(&charge, &state) {
+                return Ok(ChargeResult::refused(state));
+            }
         };
-        self.send_if_permitted(&charge, answer, send).await
+        let mut result = self.send_if_permitted(&charge, answer, send).await?;
+        if !result.state.look_up_ticket.is_empty() {
+            result.state = self.check_payment(&charge, result.state, look_up).await;
+        }
+        Ok(result)
     }
 
-    /// Reports the answer to the look-up that `asked` has asked for, and returns the new state.
-    async fn report_look_up(
+    /// Lets the look-up check a payment that the ledger knows, and returns the new state. After a
+    /// failure it returns `asked`, because the caller must still learn of the payment.
+    async fn check_payment<Looked>(
         &self,
-        invoice_id: &str,
-        asked: &v1::ChargeState,
-        found: LookUpOutcome,
-    ) -> Result<v1::ChargeState, Failure> {
-        let answer = match found {
-            LookUpOutcome::Charged {
-                payment_id,
-                amount_minor,
-            } => Found::Charged(charged_to_wire(&payment_id, amount_minor)),
-            LookUpOutcome::Pending {
-                payment_id,
-                expected_in,
-            } => Found::Pending(pending_to_wire(&payment_id, expected_in)),
-            LookUpOutcome::Failed {
-                payment_id,
-                failure,
-            } => {
-                let failed = Failed {
-                    payment_id,
-                    code: failure.code,
-                    retry_in_ms: wait_ms(failure.retry_in),
-                    never: failure.never,
-                };
-                Found::Failed(failed)
-            }
-            LookUpOutcome::NoPayment => Found::NoPayment(NoPayment::default()),
-            // Money that has gone back needs no ticket, so it is news.
-            LookUpOutcome::Returned {
-                payment_id,
-                return_id,
-                amount_minor,
-            } => {
-                let news = PaymentNews::returned(invoice_id, &payment_id, &return_id, amount_minor);
-                return self.report_payment(news.reference(&asked.key)).await;
-            }
-            LookUpOutcome::Refunded {
-                payment_id,
-                refund_id,
-                amount_minor,
-            } => {
-                let news = PaymentNews::refunded(invoice_id, &payment_id, &refund_id, amount_minor);
-                return self.report_payment(news.reference(&asked.key)).await;
-            }
+        charge: &OwnCharge,
+        asked: v1::ChargeState,
+        look_up: impl FnOnce(LookUp) -> Looked,
+    ) -> v1::ChargeState
+    where
+        Looked: Future<Output = Result<LookUpOutcome, Box<dyn Error + Send + Sync>>>,
+    {
+        let mut question = LookUp::new(&charge.request, &asked);
+        // A check must show that the search works, so it gets no id to fetch the payment by.
+        question.state.payment_id.clear();
+        let answering = AssertUnwindSafe(self.run_look_up(&asked, question, look_up));
+        // An error's text can contain a secret, so the log does not get it.
+        let why = match answering.catch_unwind().await {
+            Ok(Ok(state)) => return state,
+            Ok(Err(ChargeError::LookUpFailed(_))) => "the look-up has returned an error",
+            Ok(Err(_)) => "the cluster has not taken the answer",
+            Err(_) => "the look-up has panicked",
         };
+        tracing::warn!(key = asked.key, "the check of a payment has failed: {why}");
+        asked
+    }
+
+    /// Runs the look-up that `asked` has asked for, reports its answer, and returns the new state.
+    async fn run_look_up<Looked>(
+        &self,
+        asked: &v1::ChargeState,
+        question: LookUp,
+        look_up: impl FnOnce(LookUp) -> Looked,
+    ) -> Result<v1::ChargeState, ChargeError>
+    where
+        Looked: Future<Output = Result<LookUpOutcome, Box<dyn Error + Send + Sync>>>,
+    {
+        let found = look_up(question).await;
+        let found = found.map_err(|error| ChargeError::LookUpFailed(error.to_string()))?;
         let request = v1::AnswerLookUpRequest {
             key: asked.key.clone(),
             ticket: asked.look_up_ticket.clone(),
-            answer: Some(answer),
+            answer: Some(found.into_wire()),
         };
-        self.state_after(request).await
+        let state = self.state_after(request).await;
+        state.map_err(ChargeError::NotBegun)
+    }
+}
+
+/// Whether an attempt waits for the answer to this refusal's ticket. Any other ticket is a check.
+fn awaits_look_up(refusal: &v1::ChargeState) -> bool {
+    !refusal.look_up_ticket.is_empty()
+        && matches!(
+            refusal.reason(),
+            ChargeReason::NotBefore | ChargeReason::OutcomeUnknown | ChargeReason::Pending
+        )
+}
+
+/// Under the caller's own lease, the state is `Held`, and only Begin can say more.
+fn may_be_free(charge: &OwnCharge, state: &v1::ChargeState) -> bool {
+    match state.reason() {
+        ChargeReason::NotBefore => state.wait_ms == 0,
+        ChargeReason::Held => charge.request.token != 0,
+        _ => false,
     }
 }

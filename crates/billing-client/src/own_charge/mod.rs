@@ -4,12 +4,14 @@
 //! - `status.rs` has the one form of a payment for `send`, the look-up and news.
 //! - `begin.rs` gets the permission.
 //! - `attempt.rs` keeps its lease, and reports its outcome.
-//! - `look_up.rs` asks the caller what the provider shows of an earlier attempt.
+//! - `look_up.rs` asks the caller what the provider shows, before and after an attempt.
+//! - `found.rs` has what the look-up answers.
 //! - `news.rs` reports what has become of a payment later.
 //! - `invoice.rs` reads and changes the invoice.
 
 mod attempt;
 mod begin;
+mod found;
 mod invoice;
 mod look_up;
 mod news;
@@ -18,19 +20,17 @@ mod types;
 
 use std::error::Error;
 use std::future::Future;
-use std::sync::Arc;
-use std::sync::mpsc::RecvTimeoutError;
 
 use billing_proto::v1::finish_request::{NotCharged, Outcome};
 use billing_proto::{Failure, v1};
 use billing_types::FencingToken;
-use tokio::time::error::Elapsed;
 
 use crate::client::Client;
 use attempt::OwnAttempt;
 use begin::Answer;
+pub use found::{Found, LookUpOutcome};
 pub use invoice::OwnEntry;
-pub use look_up::{LookUp, LookUpOutcome};
+pub use look_up::LookUp;
 pub use news::PaymentNews;
 pub use status::PaymentStatus;
 pub use types::{ChargeError, ChargeOutcome, ChargeResult, OwnCharge, PaymentFailure, Permission};
@@ -49,9 +49,8 @@ impl Client {
     /// `send` must send one request to the provider, with its library's retries off. If it returns
     /// an error, panics, or is cancelled with this future, the outcome is unknown. No process then
     /// charges the invoice until news, a look-up or a person has said what happened: see
-    /// [`Client::charge_once_with_look_up`]. When `send` returns, no task or thread that it has
-    /// started may still send, unless it has called [`Permission::note_still_running`] or returns
-    /// the error of `tokio::time::timeout`.
+    /// [`Client::charge_once_with_look_up`]. For your HTTP library's own errors and for a status
+    /// 5xx, return [`ChargeOutcome::NoAnswer`], so that a look-up can end the attempt.
     ///
     /// Any number of tasks may call this at once. Beyond 256 open requests for a permission, they
     /// wait their turn, which uses up no send window.
@@ -89,13 +88,8 @@ impl Client {
         };
         let attempt = OwnAttempt::start(self, charge, &permission);
         let outcome = if permission.is_fresh() {
-            let usage = Arc::clone(&permission.usage);
-            send(permission).await.unwrap_or_else(|error| {
-                if has_stopped_waiting(&*error) {
-                    usage.note_still_running();
-                }
-                ChargeOutcome::Failed(error.to_string())
-            })
+            let sent = send(permission).await;
+            sent.unwrap_or_else(|error| ChargeOutcome::Failed(error.to_string()))
         } else {
             ChargeOutcome::too_late()
         };
@@ -133,10 +127,4 @@ impl Client {
         let request = attempt::report(key, FencingToken::NONE, Outcome::NotCharged(found));
         self.finish_own_charge(request, self.inner.deadline).await
     }
-}
-
-/// Whether the error has only ended the wait for a task or a thread, which may still send.
-fn has_stopped_waiting(error: &(dyn Error + 'static)) -> bool {
-    let mut chain = std::iter::successors(Some(error), |&error| error.source());
-    chain.any(|error| error.is::<Elapsed>() || error.is::<RecvTimeoutError>())
 }

@@ -26,7 +26,7 @@ crate::unary::unary! {
 /// News about one payment of an invoice, for [`Client::report_payment`].
 #[derive(Clone, Debug)]
 #[must_use]
-pub struct PaymentNews(v1::ReportPaymentRequest);
+pub struct PaymentNews(pub(super) v1::ReportPaymentRequest);
 
 impl PaymentNews {
     fn new(invoice_id: &str, payment_id: &str, status: Status) -> Self {
@@ -69,8 +69,8 @@ impl PaymentNews {
     /// The provider has accepted the payment or presents it again, and has not decided yet.
     pub fn pending(invoice_id: &str, payment_id: &str, expected_in: Option<Duration>) -> Self {
         let pending = Pending {
-            currency: String::new(),
             expected_in_ms: wait_ms(expected_in),
+            ..Default::default()
         };
         Self::new(invoice_id, payment_id, Status::Pending(pending))
     }
@@ -122,6 +122,18 @@ impl PaymentNews {
     /// settles an attempt whose outcome is unknown.
     pub fn reference(mut self, reference: &str) -> Self {
         self.0.reference = reference.to_owned();
+        self
+    }
+
+    /// States the ISO 4217 code of a successful or pending payment, as the provider shows it.
+    pub fn currency(mut self, code: &str) -> Self {
+        if let Some(
+            Status::Succeeded(Succeeded { currency, .. })
+            | Status::Pending(Pending { currency, .. }),
+        ) = &mut self.0.status
+        {
+            code.clone_into(currency);
+        }
         self
     }
 

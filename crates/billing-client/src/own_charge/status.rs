@@ -7,8 +7,8 @@ use super::types::{ChargeOutcome, PaymentFailure};
 /// What the provider says about one payment. Write one function that maps your provider's payment to
 /// this, and returns an error for anything unexpected.
 ///
-/// `send` and the look-up return it with `.into()`. A webhook handler passes it to
-/// [`PaymentNews::of`](crate::PaymentNews::of).
+/// `send` returns it with `.into()`. The look-up passes it to [`Found::new`](crate::Found::new), and
+/// a webhook handler to [`PaymentNews::of`](crate::PaymentNews::of).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PaymentStatus {

@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use billing_env::{BootTime, Clock};
 use billing_proto::v1::ChargeReason;
-use billing_proto::v1::finish_request::{Charged, Declined, NotSent, Outcome, Pending, Unknown};
+use billing_proto::v1::finish_request::{
+    Charged, Declined, NoAnswer, NotSent, Outcome, Pending, Unknown,
+};
 use billing_proto::{Failure, v1};
-use billing_types::FencingToken;
 use billing_types::limits::RETRY_IN_MS_MIN;
+use billing_types::{Currency, FencingToken};
 
 #[cfg(doc)]
 use crate::Client;
@@ -130,18 +132,9 @@ pub struct Permission {
 pub(super) struct Usage {
     has_read_key: AtomicBool,
     has_read_reference: AtomicBool,
-    is_still_running: AtomicBool,
 }
 
 impl Usage {
-    pub fn note_still_running(&self) {
-        self.is_still_running.store(true, Ordering::SeqCst);
-    }
-
-    pub fn is_still_running(&self) -> bool {
-        self.is_still_running.load(Ordering::SeqCst)
-    }
-
     /// Whether the function has read only the name that its setting says it does not send.
     pub fn has_read_only_other_name(&self, sends_reference: bool) -> bool {
         let key = self.has_read_key.load(Ordering::SeqCst);
@@ -168,6 +161,24 @@ impl Permission {
     pub fn reference(&self) -> &str {
         self.usage.has_read_reference.store(true, Ordering::SeqCst);
         &self.granted.reference
+    }
+
+    /// The invoice. Give its id to the provider too, so that your look-up finds all its payments.
+    #[must_use]
+    pub fn invoice_id(&self) -> &str {
+        &self.granted.invoice_id
+    }
+
+    /// The customer to charge.
+    #[must_use]
+    pub fn customer_id(&self) -> &str {
+        &self.granted.customer_id
+    }
+
+    /// The ISO 4217 code of the amount.
+    #[must_use]
+    pub fn currency(&self) -> &str {
+        &self.granted.currency
     }
 
     /// The amount to charge, in the currency's minor unit.
@@ -199,13 +210,6 @@ impl Permission {
     #[must_use]
     pub fn may_send(&self) -> bool {
         !self.time_left().is_zero()
-    }
-
-    /// States that a task, thread or process of your function may still send after the function has
-    /// returned, as after a time-out around `spawn_blocking`. A look-up that finds no payment then
-    /// asks a person.
-    pub fn note_still_running(&self) {
-        self.usage.note_still_running();
     }
 
     /// Whether the caller's function may start: the window is open, and the new lease still stands.
@@ -243,14 +247,16 @@ pub enum ChargeOutcome {
         /// The provider's code, such as `stolen_card`.
         code: String,
     },
-    /// No request has left this process.
+    /// No request has left this process, or the provider has refused it with a rate limit that it
+    /// documents as not charging.
     NotSent {
         /// Why. The audit log keeps it.
         detail: String,
         /// The wait before the next attempt. None: ten seconds.
         retry_in: Option<Duration>,
     },
-    /// The request may have charged the customer. The audit log keeps the text.
+    /// The request may have charged the customer, or may still leave. So a look-up that finds no
+    /// payment asks a person. The audit log keeps the text.
     Unknown(String),
     /// The function has returned this error, so the outcome is unknown. The text stays in this
     /// process, because an error can contain a secret.
@@ -271,6 +277,19 @@ pub enum ChargeOutcome {
         payment_id: String,
         /// Why, and when the next attempt may follow.
         failure: PaymentFailure,
+    },
+    /// Your HTTP library has made this very request, and it is over without a result: a time-out, a
+    /// broken connection, a status 5xx. A look-up that finds no payment can end the attempt. The
+    /// audit log keeps the text.
+    ///
+    /// Never return it after a time-out around a task, a thread or a queue, which may still send.
+    NoAnswer(String),
+    /// What [`ChargeOutcome::currency`] returns. A result or an error shows only `outcome`.
+    InCurrency {
+        /// `Charged` or `Pending`. Any other outcome has no currency.
+        outcome: Box<ChargeOutcome>,
+        /// The ISO 4217 code.
+        currency: String,
     },
 }
 
@@ -311,6 +330,22 @@ impl ChargeOutcome {
         }
     }
 
+    /// The request is over without a result: see [`ChargeOutcome::NoAnswer`].
+    #[must_use]
+    pub fn no_answer(detail: &str) -> Self {
+        Self::NoAnswer(detail.to_owned())
+    }
+
+    /// States the ISO 4217 code of a charged or pending payment, as the provider shows it. Another
+    /// currency than the invoice's needs a person.
+    #[must_use]
+    pub fn currency(self, code: &str) -> Self {
+        Self::InCurrency {
+            outcome: Box::new(self),
+            currency: code.to_owned(),
+        }
+    }
+
     /// The client has not started the function, so the next attempt need not wait.
     pub(super) fn too_late() -> Self {
         Self::NotSent {
@@ -329,6 +364,7 @@ impl ChargeOutcome {
                 code: failure.code,
                 retry_in: failure.retry_in,
             },
+            Self::InCurrency { outcome, .. } => outcome.shown(),
             outcome => outcome,
         }
     }
@@ -394,6 +430,32 @@ impl ChargeOutcome {
                 };
                 Outcome::NotSent(not_sent)
             }
+            Self::NoAnswer(detail) => Outcome::NoAnswer(NoAnswer {
+                detail: detail.clone(),
+            }),
+            Self::InCurrency { outcome, currency } => {
+                let mut stated = outcome.to_wire();
+                if let Outcome::Charged(Charged {
+                    payment_id,
+                    currency: code,
+                    ..
+                })
+                | Outcome::Pending(Pending {
+                    payment_id,
+                    currency: code,
+                    ..
+                }) = &mut stated
+                {
+                    // The cluster would refuse this report.
+                    if Currency::new(currency).is_err() {
+                        return unknown(&format!(
+                            "the payment {payment_id} was reported with an unknown currency"
+                        ));
+                    }
+                    code.clone_from(currency);
+                }
+                stated
+            }
             Self::Unknown(detail) => unknown(detail),
             Self::Failed(_) => unknown("the application's function has returned an error"),
         }
@@ -448,9 +510,9 @@ pub(super) fn charged_to_wire(payment_id: &str, amount_minor: Option<i64>) -> Ch
 
 pub(super) fn pending_to_wire(payment_id: &str, expected_in: Option<Duration>) -> Pending {
     Pending {
-        currency: String::new(),
         payment_id: payment_id.to_owned(),
         expected_in_ms: wait_ms(expected_in),
+        ..Default::default()
     }
 }
 
@@ -515,7 +577,7 @@ pub enum ChargeError {
         /// Why the last report has failed.
         failure: Failure,
     },
-    /// The look-up has returned this error. Nothing has changed, and nothing was charged.
+    /// The look-up has returned this error. Nothing was charged.
     #[error("the look-up has failed: {0}")]
     LookUpFailed(String),
 }

@@ -93,6 +93,31 @@ impl ProviderBooks {
         json!({"payments": found})
     }
 
+    /// Answers `GET /payments` for an invoice. All payments are in EUR, and by the customer `cus_42`.
+    pub fn search_invoice(&mut self, invoice_id: &str) -> Value {
+        let mut found = Vec::new();
+        for payment in &mut self.payments {
+            let charge = &payment.charge;
+            if charge.invoice_id != invoice_id {
+                continue;
+            }
+            payment.was_found = true;
+            let mut shown = json!({
+                "id": payment.id,
+                "status": payment.status.as_str(),
+                "reference": Some(&charge.reference).filter(|text| !text.is_empty()),
+                "amount_minor": charge.amount_minor,
+                "currency": "EUR",
+                "customer_id": "cus_42",
+            });
+            if let PaymentStatus::Returned | PaymentStatus::Refunded = payment.status {
+                shown["return_id"] = format!("return_of_{}", payment.id).into();
+            }
+            found.push(shown);
+        }
+        json!({"payments": found})
+    }
+
     /// Answers `GET /returns`.
     pub(super) fn returns(&self) -> Value {
         let returns: Vec<Value> = self
@@ -153,16 +178,12 @@ impl ProviderBooks {
 
     /// Returns the amounts of all payments that have neither failed nor gone back.
     pub fn kept(&self) -> Vec<i64> {
-        self.payments
-            .iter()
-            .filter(|payment| {
-                matches!(
-                    payment.status,
-                    PaymentStatus::Pending | PaymentStatus::Succeeded
-                )
-            })
-            .map(|payment| payment.charge.amount_minor)
-            .collect()
+        kept_amounts(self.payments.iter())
+    }
+
+    /// Like [`ProviderBooks::kept`], for one invoice.
+    pub fn kept_of(&self, invoice_id: &str) -> Vec<i64> {
+        kept_amounts(self.payments_of(invoice_id))
     }
 
     /// Whether a look-up has found a payment of this invoice.
@@ -200,6 +221,14 @@ impl ProviderBooks {
         }
         Ok(tally)
     }
+}
+
+fn kept_amounts<'a>(payments: impl Iterator<Item = &'a Payment>) -> Vec<i64> {
+    use PaymentStatus::{Pending, Succeeded};
+    payments
+        .filter(|payment| matches!(payment.status, Pending | Succeeded))
+        .map(|payment| payment.charge.amount_minor)
+        .collect()
 }
 
 /// Returns the ids of the invoices that need a person, and have an open attempt.

@@ -16,6 +16,8 @@
 //! - `POST /charges` takes the JSON fields `invoice_id`, `amount_minor` and `reference`. It answers
 //!   200 with the payment's `id`.
 //! - `GET /payments?reference=TEXT` answers with the list `payments`. Each has `id` and `status`.
+//! - `GET /payments?invoice_id=ID` does so too. Each also has `reference`, `amount_minor`, `currency`
+//!   and `customer_id`, and `return_id` if its money has gone back.
 //! - `GET /returns` answers with the list `returns`. Each has its `id` and `kind`, and the
 //!   `payment_id`, `invoice_id`, `amount_minor` and `reference` of its payment.
 //!
@@ -195,6 +197,10 @@ impl OwnChargeRun {
             // Here and below, the caller may have given up.
             Action::Search(reference) => {
                 let _ = call.answer.send((200, self.books.search(&reference)));
+                return Ok(());
+            }
+            Action::SearchInvoice(id) => {
+                let _ = call.answer.send((200, self.books.search_invoice(&id)));
                 return Ok(());
             }
             Action::ListReturns => {

@@ -1,6 +1,6 @@
 //! The HTTP side of a payment provider. It passes each request on, and decides nothing.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::server::conn::http1;
@@ -30,6 +30,8 @@ pub enum Action {
     Charge(Charge),
     /// Lists the payments with this reference.
     Search(String),
+    /// Lists the payments of the invoice with this id.
+    SearchInvoice(String),
     ListReturns,
 }
 
@@ -80,8 +82,11 @@ async fn read_action(request: Request<Incoming>) -> Result<Action> {
     match (request.method(), request.uri().path()) {
         (&Method::GET, "/payments") => {
             let query = request.uri().query().unwrap_or_default();
-            let reference = query.strip_prefix("reference=").context("no reference")?;
-            Ok(Action::Search(reference.to_owned()))
+            match query.split_once('=') {
+                Some(("reference", reference)) => Ok(Action::Search(reference.to_owned())),
+                Some(("invoice_id", id)) => Ok(Action::SearchInvoice(id.to_owned())),
+                _ => bail!("no reference, and no invoice_id"),
+            }
         }
         (&Method::GET, "/returns") => Ok(Action::ListReturns),
         _ => {
