@@ -7,6 +7,7 @@
 //! if the decline is final: STICKY says that the provider repeats it under the same key, and
 //! SOLE_SEND that no other request was sent under that key.
 
+mod ask_first;
 mod own;
 
 use crate::config::{KeyRetention, MissingRules, Rule, SearchConfig, SearchResult};
@@ -259,7 +260,10 @@ pub fn named(name: &str) -> Option<&'static SearchConfig> {
 
 /// Returns all searches, profile by profile.
 pub fn searches() -> impl Iterator<Item = &'static SearchConfig> + Clone {
-    SEARCHES.iter().chain(own::SEARCHES)
+    SEARCHES
+        .iter()
+        .chain(own::SEARCHES)
+        .chain(ask_first::SEARCHES)
 }
 
 /// The searches of the worker's charges, and over amounts.

@@ -163,10 +163,12 @@ pub enum Rule {
     NewsIsNotForNewest,
     /// A look-up that finds no payment can end an attempt.
     NoPaymentEndsAttempt,
-    /// It does so only if each holder has reported that its function has ended.
+    /// It does so only if each holder has reported that its request is over.
     NoPaymentNeedsEnds,
-    /// A report without `function_ended` never means that.
-    EndIsStated,
+    /// "Unknown" never means that, because the request may still leave.
+    UnknownEndsNoHolder,
+    /// "No answer" means it.
+    NoAnswerEndsHolder,
     /// The time in flight must have been over when the look-up's ticket was issued.
     TicketAfterWait,
     /// The time in flight starts again with each holder's report.
@@ -187,6 +189,27 @@ pub enum Rule {
     OldKeyIsLookedUp,
     /// That also holds if the holder that has opened the attempt again is declined.
     DeclinedKeyIsLookedUp,
+
+    // The rules of `ask_first`, beside `UnknownEndsNoHolder`.
+    /// Each permission needs a fresh answer about the reference that it would have.
+    LookUpBeforeAttempt,
+    /// A reference that was reported as not sent is looked up once before the next attempt.
+    NotSentIsLookedUp,
+    /// A reference that the provider knows is used up, so the next Begin asks about the following
+    /// one.
+    FoundReferenceIsUsedUp,
+    /// An answer is fresh only under the leader that has issued its ticket.
+    FreshNeedsSameLeader,
+    /// "No payment" ends an attempt only if the provider's look-up has found a payment before.
+    NoPaymentNeedsProof,
+    /// It does so only if its caller names the attempt's provider.
+    NoPaymentNeedsProvider,
+    /// Each new payment is looked up once more.
+    PaymentIsChecked,
+    /// That check waits for the time in flight.
+    CheckAfterWait,
+    /// Each earlier reference that was reported as not sent is checked too.
+    NotSentIsChecked,
 
     // The rules of `news`.
     /// No attempt begins while a payment that was presented again is pending.
@@ -335,6 +358,47 @@ pub enum Stall {
     AfterAnyFailure,
 }
 
+/// The assumptions of a search in [`crate::ask_first`].
+#[derive(Clone, Copy, Debug)]
+pub struct AskFirstSettings {
+    /// One or two. A caller charges and searches at one of them.
+    pub providers: u8,
+    /// The look-up lists all payments of the invoice. Otherwise it answers for one reference.
+    pub lists: bool,
+    pub sight: Sight,
+    /// A holder may report "not sent" after its request has left.
+    pub false_not_sent: bool,
+    /// The ledger may be rolled back once, to any earlier state.
+    pub rolls_back: bool,
+    /// An attempt before the rollback may never have reached the provider.
+    pub gaps: bool,
+    /// A false "not sent" or a rollback may come before the search shows each request. A holder may
+    /// also send and report after the rollback.
+    pub faults_in_lag: bool,
+    pub demand: Demand,
+}
+
+/// Whether look-ups search in the right place. A blind one finds nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sight {
+    Sound,
+    /// The look-up of the first provider is always blind.
+    FirstIsBlind,
+    /// Any look-up may be blind, as when only some instances have the wrong account.
+    BlindAtTimes,
+}
+
+/// What a search in [`crate::ask_first`] demands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Demand {
+    OneCharge,
+    /// After the check, a second charge is listed, or an alert fires. No request leaves once the
+    /// ledger has recorded a payment.
+    Listed,
+    /// The same, however late a request leaves.
+    ListedHoweverLate,
+}
+
 /// What the ledger has heard of a second presentation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Warning {
@@ -371,6 +435,7 @@ pub struct ReversalSettings {
 #[derive(Clone, Copy, Debug)]
 pub enum PaymentModel {
     LookUp(LookUpSettings),
+    AskFirst(AskFirstSettings),
     News(NewsSettings),
     Reversal(ReversalSettings),
     GiveBack,

@@ -5,10 +5,11 @@
 //!
 //! `config` holds what a search assumes and which rules it leaves out, `catalogue` lists the
 //! searches, `search` runs one. `balance` is a second model, of amounts and of the customer.
-//! `own_charge` is a third, of applications that call their provider themselves. `look_up`, `news`,
-//! `reversal` and `give_back` are small models of what follows such a call.
+//! `own_charge` is a third, of applications that call their provider themselves. `ask_first`,
+//! `look_up`, `news`, `reversal` and `give_back` are small models of what surrounds such a call.
 //! Results: docs/internals/model.md.
 
+pub mod ask_first;
 pub mod balance;
 pub mod catalogue;
 pub mod config;

@@ -17,8 +17,9 @@ use clap::{Parser, Subcommand};
 /// In the searches named `own`, three instances of an application call their provider between Begin
 /// and Finish. Leases end at any moment, instances crash or stall, and replies are lost. `look-up`,
 /// `news`, `reversal`, `second-id`, `early-news` and `give-back` add payments that take time, come
-/// back or get lost. The other searches are of the Stripe worker, and `balance` adds its amounts and
-/// the customer.
+/// back or get lost. `ask-first`, `not-sent`, `rollback` and `check` add blind look-ups, false
+/// reports and a ledger that is rolled back. The other searches are of the Stripe worker, and
+/// `balance` adds its amounts and the customer.
 ///
 /// A search with all rules in place must find no double charge. A search with a rule missing must
 /// find one, unless the catalogue says that the rule protects something else.

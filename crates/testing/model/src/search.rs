@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use stateright::{Checker, Expectation, HasDiscoveries, Path};
 
+use crate::ask_first::AskFirstModel;
 use crate::balance::{BalanceModel, RIGHT_MONEY};
 use crate::config::{PaymentModel, SearchConfig, SearchResult};
 use crate::describe::Described;
@@ -81,6 +82,9 @@ fn search_own_payment(model: PaymentModel, config: &SearchConfig) -> SearchOutco
     match model {
         PaymentModel::LookUp(settings) => {
             search_for(LookUpModel { settings, missing }, property, failed)
+        }
+        PaymentModel::AskFirst(settings) => {
+            search_for(AskFirstModel { settings, missing }, property, failed)
         }
         PaymentModel::News(settings) => {
             search_for(NewsModel { settings, missing }, property, failed)

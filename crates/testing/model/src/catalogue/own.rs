@@ -78,7 +78,7 @@ const fn news(all_dated: bool, warning_needed: Warning) -> SearchConfig {
     }))
 }
 
-const fn own_payment(model: PaymentModel) -> SearchConfig {
+pub(super) const fn own_payment(model: PaymentModel) -> SearchConfig {
     SearchConfig {
         own_payment: Some(model),
         ..BASE
@@ -100,7 +100,11 @@ const fn punctual(mut settings: OwnChargeSettings) -> SearchConfig {
 }
 
 /// A search of own charges in which the ledger's record misleads.
-const fn misleading(name: &'static str, what: &'static str, config: SearchConfig) -> SearchConfig {
+pub(super) const fn misleading(
+    name: &'static str,
+    what: &'static str,
+    config: SearchConfig,
+) -> SearchConfig {
     SearchConfig {
         name,
         what,
@@ -273,9 +277,14 @@ pub(super) const SEARCHES: &[SearchConfig] = &[
         without(LOOK_UP, Rule::NoPaymentNeedsEnds),
     ),
     double(
-        "look-up/cancelled-function",
-        "any report counts as the end of its holder's function",
-        without(LOOK_UP, Rule::EndIsStated),
+        "look-up/unknown-ends-holder",
+        "unknown counts as the end of its holder's request",
+        without(LOOK_UP, Rule::UnknownEndsNoHolder),
+    ),
+    misleading(
+        "look-up/no-answer-is-unknown",
+        "no answer does not count as the end of its holder's request",
+        without(LOOK_UP, Rule::NoAnswerEndsHolder),
     ),
     double(
         "look-up/early-ticket",

@@ -35,7 +35,7 @@ pub enum KeyAge {
 pub struct Attempt {
     pub state: AttemptState,
     pub key: KeyAge,
-    /// The holders that have not reported `function_ended`.
+    /// The holders that have not reported that their request is over.
     running: IdSet,
     /// The holder whose decline or "not sent" ends the attempt.
     sole_holder: Option<u8>,
@@ -198,18 +198,16 @@ impl Ledger {
     }
 
     /// Takes a holder's report.
-    pub fn finish(
-        &mut self,
-        model: &LookUpModel,
-        who: u8,
-        at: usize,
-        outcome: Outcome,
-        function_ended: bool,
-    ) {
+    pub fn finish(&mut self, model: &LookUpModel, who: u8, at: usize, outcome: Outcome) {
         let is_payment_running = self.has_pending_of(at);
         let attempt = &mut self.attempts[at];
         if attempt.is_unresolved() && attempt.running.contains(who) {
-            if function_ended || !model.has(Rule::EndIsStated) {
+            let is_request_over = match outcome {
+                Outcome::Unknown => !model.has(Rule::UnknownEndsNoHolder),
+                Outcome::NoAnswer => model.has(Rule::NoAnswerEndsHolder),
+                Outcome::Pending(_) | Outcome::Declined | Outcome::NotSent => true,
+            };
+            if is_request_over {
                 attempt.running.remove(who);
             }
             if model.has(Rule::ReportRestartsWait) {
@@ -236,7 +234,7 @@ impl Ledger {
             }
             Outcome::NotSent | Outcome::Declined if is_final => attempt.end(),
             Outcome::Declined => attempt.close(),
-            Outcome::Unknown => attempt.sole_holder = None,
+            Outcome::NoAnswer | Outcome::Unknown => attempt.sole_holder = None,
             Outcome::NotSent => {}
         }
     }

@@ -5,6 +5,8 @@
 //! Each holder asks for one permission and makes one payment at most, so its index is also the id
 //! of that payment. No step is ever forced: a holder that has vanished or is frozen takes no step.
 //! There is no lease, because a lease may end at any moment.
+//!
+//! The look-up has its proof, and none precedes a new attempt. `ask_first` searches those rules.
 
 mod ledger;
 
@@ -35,6 +37,9 @@ pub enum Outcome {
     Pending(u8),
     Declined,
     NotSent,
+    /// Its request has left, and is over without a reply.
+    NoAnswer,
+    /// Its request may still leave.
     Unknown,
 }
 
@@ -105,8 +110,8 @@ pub enum Step {
     Finish {
         who: usize,
     },
-    /// A cancelled caller reports "unknown" while the thread of its function goes on.
-    Cancelled {
+    /// `send` raises, so the holder reports "unknown". A thread or a queue still has its request.
+    Raises {
         who: usize,
     },
     Decides {
@@ -242,7 +247,7 @@ impl LookUpModel {
                     && (who == 0 || self.settings.stall != Stall::AfterLateFailure);
                 only_if(match state.holders[who].phase {
                     Phase::Permitted => outcome == Outcome::NotSent,
-                    Phase::Waiting => outcome == Outcome::Unknown || may_be_false,
+                    Phase::Waiting => outcome == Outcome::NoAnswer || may_be_false,
                     Phase::Idle | Phase::Ended(_) => false,
                 })?;
                 state.holders[who].phase = Phase::Ended(outcome);
@@ -255,14 +260,12 @@ impl LookUpModel {
                 };
                 holder.has_reported_end = true;
                 let at = usize::from(holder.attempt);
-                state.ledger.finish(self, who as u8, at, outcome, true);
+                state.ledger.finish(self, who as u8, at, outcome);
             }
-            Step::Cancelled { who } => {
+            Step::Raises { who } => {
                 only_if(state.holders[who].phase == Phase::Permitted)?;
                 let at = usize::from(state.holders[who].attempt);
-                state
-                    .ledger
-                    .finish(self, who as u8, at, Outcome::Unknown, false);
+                state.ledger.finish(self, who as u8, at, Outcome::Unknown);
             }
             Step::Decides { who, status } => {
                 only_if(state.holders[who].payment == Some(Status::Pending))?;
@@ -397,14 +400,9 @@ impl Model for LookUpModel {
             return;
         }
         for (who, holder) in state.holders.iter().enumerate() {
-            steps.extend([
-                Begin { who },
-                Send { who },
-                Finish { who },
-                Cancelled { who },
-            ]);
+            steps.extend([Begin { who }, Send { who }, Finish { who }, Raises { who }]);
             steps.extend(
-                [Outcome::NotSent, Outcome::Unknown].map(|outcome| GivesUp { who, outcome }),
+                [Outcome::NotSent, Outcome::NoAnswer].map(|outcome| GivesUp { who, outcome }),
             );
             steps.extend([true, false].map(|is_accepted| Arrives { who, is_accepted }));
             if holder.payment.is_none() {
@@ -460,7 +458,7 @@ impl Model for LookUpModel {
             Property::sometimes(
                 "the second attempt pays after a look-up without a payment",
                 |_, state: &LookUpState| {
-                    state.holders[0].phase == Phase::Ended(Outcome::Unknown)
+                    state.holders[0].phase == Phase::Ended(Outcome::NoAnswer)
                         && state.holders[0].payment.is_none()
                         && state.holders[1].attempt == 1
                         && state.ledger.is_paid()
@@ -491,12 +489,15 @@ impl Described for LookUpModel {
                     Phase::Ended(Outcome::Pending(id)) => format!("P{} as pending", id + 1),
                     Phase::Ended(Outcome::Declined) => "a decline".to_owned(),
                     Phase::Ended(Outcome::NotSent) => "not sent".to_owned(),
-                    _ => "unknown".to_owned(),
+                    _ => "no answer".to_owned(),
                 };
                 format!("{} reports {report}, and its function's end", name(who))
             }
-            Step::Cancelled { who } => {
-                format!("{} reports unknown, and its function goes on", name(who))
+            Step::Raises { who } => {
+                format!(
+                    "{} reports unknown, and its request may still leave",
+                    name(who)
+                )
             }
             Step::Decides {
                 who,

@@ -74,6 +74,26 @@ fn a_key_is_given_up_only_when_no_request_with_it_can_charge() {
 }
 
 #[test]
+fn no_payment_counts_only_from_a_proven_look_up_of_the_attempts_provider() {
+    check("ask-first");
+}
+
+#[test]
+fn a_look_up_finds_the_payment_behind_a_false_not_sent() {
+    check("not-sent");
+}
+
+#[test]
+fn a_ledger_that_was_rolled_back_finds_its_lost_payments() {
+    check("rollback");
+}
+
+#[test]
+fn a_check_lists_a_second_payment() {
+    check("check");
+}
+
+#[test]
 fn news_in_any_order_gives_the_right_money_or_a_question() {
     check("news");
     check("news-undated");
