@@ -30,7 +30,8 @@ use crate::ids::{
 };
 use crate::journal::Fact;
 use crate::legacy_entry::{Decision, Entry, KeptPayment};
-use crate::look_up::{AnsweredTicket, LookUpProof, LostEntries};
+use crate::look_up::{LookUpProof, LostEntries};
+use crate::look_up_ticket::SearchTicket;
 use crate::order::{
     BeforeCustomer, EarlyAttempts, Order, RecentDeclines, Repeats, SuspendedSchedule,
 };
@@ -224,7 +225,7 @@ extension! {
         /// The invoice was paid when it refused another payer, and no person has checked that.
         other_payer_refused: () = 67, since 9;
         /// Set from a look-up's "no payment" until the next permission or ticket.
-        answered_ticket: Box<AnsweredTicket> = 68, since 9;
+        answered_ticket: Box<SearchTicket> = 68, since 9;
         /// The payments that were reported as pending in another currency than the invoice's.
         pending_currencies: Vec<(Reference, Currency)> = 69, since 9;
     }

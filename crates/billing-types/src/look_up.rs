@@ -4,9 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::currency::Currency;
-use crate::ids::{
-    AttemptNumber, ClusterTime, CustomerId, IdempotencyKey, InvoiceId, ProviderId, WallTime,
-};
+use crate::ids::{AttemptNumber, CustomerId, IdempotencyKey, InvoiceId, ProviderId, WallTime};
 use crate::look_up_ticket::SearchTicket;
 
 /// What a caller is to search for at its provider.
@@ -17,14 +15,6 @@ pub struct SearchQuestion {
     pub customer: CustomerId,
     pub currency: Currency,
     pub ticket: SearchTicket,
-}
-
-/// A ticket whose look-up has found no payment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AnsweredTicket {
-    pub ticket: SearchTicket,
-    /// The start of the leadership in which the answer has come.
-    pub leader_since: ClusterTime,
 }
 
 /// What the ledger knows of one provider's look-up.

@@ -57,7 +57,7 @@ fn required_commands() -> Vec<String> {
             // Only earlier releases write these.
             Bootstrap BootstrapWithin FinishUpgrade SubmitInvoice
             // Newer than release 8.
-            IfUnchanged ReportNews NoteCrossedNews
+            IfUnchanged ReportNews NoteCrossedNews AnswerSearch
         }
     );
     let actions = required!(Action,

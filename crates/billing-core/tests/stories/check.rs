@@ -65,6 +65,10 @@ pub fn check_with(config: Config, story: &str) {
         if !story.contains("bootstraps") {
             play.bootstrap();
         }
+        play.shows_look_ups = story.contains("# with all look-ups");
+        if story.contains(" looks ") && !play.shows_look_ups {
+            play.prove_look_up();
+        }
         play.tell(story);
     }
 }
@@ -86,7 +90,10 @@ pub struct Play {
     now_ms: u64,
     requests: BTreeMap<String, u8>,
     /// The newest ticket for a look-up of each caller.
-    tickets: BTreeMap<String, LookUpTicket>,
+    tickets: BTreeMap<String, own_payment::Ticket>,
+    /// The story has each look-up of release 9. Otherwise its provider has a proof, its look-ups before
+    /// a permission find nothing, and it makes no checks.
+    pub shows_look_ups: bool,
     batch: Vec<(Actor, Command)>,
     expected: Vec<String>,
     others: Vec<String>,
@@ -106,6 +113,7 @@ impl Play {
             now_ms: 0,
             requests: BTreeMap::new(),
             tickets: BTreeMap::new(),
+            shows_look_ups: false,
             batch: Vec::new(),
             expected: Vec::new(),
             others: Vec::new(),
@@ -141,6 +149,9 @@ impl Play {
     /// Plays these lines of a story.
     pub fn tell(&mut self, story: &str) {
         for line in story.lines().map(str::trim).filter(|line| !line.is_empty()) {
+            if line.starts_with('#') {
+                continue;
+            }
             let line = line.split("  #").next().unwrap_or(line).trim();
             if let Some(command) = line.strip_prefix("& ") {
                 self.add(command);
@@ -181,6 +192,7 @@ impl Play {
             ["questions", "of", id, ..] => {
                 assert_eq!(self.questions(id), split(command).1, "{command}");
             }
+            ["proofs", ..] => assert_eq!(self.proofs(), split(command).1, "{command}"),
             ["sum", "of", id, ..] => assert_eq!(self.sum(id), split(command).1, "{command}"),
             ["needs", "of", id, ..] => assert_eq!(self.needs(id), split(command).1, "{command}"),
             [
@@ -286,10 +298,18 @@ impl Play {
             wall_jumped_ms: self.wall_jumped_ms,
         };
         let batch = std::mem::take(&mut self.batch);
-        let mut applied = self.apply_entry(stamp, &batch);
+        let mut applied = self.apply_with_records(stamp, &batch);
+        if !self.shows_look_ups {
+            self.hide_look_ups(stamp, &batch, &mut applied);
+        }
         self.keep_tickets(&batch, &applied);
-        // The leader repeats a command on archived invoices with their records.
-        for (nth, (actor, command)) in batch.into_iter().enumerate() {
+        applied
+    }
+
+    /// The leader repeats a command on archived invoices with their records.
+    fn apply_with_records(&mut self, stamp: Stamp, batch: &[(Actor, Command)]) -> Applied {
+        let mut applied = self.apply_entry(stamp, batch);
+        for (nth, (actor, command)) in batch.iter().cloned().enumerate() {
             if applied.results[nth] == Ok(Reply::RecordNeeded) {
                 let records = self
                     .ledger

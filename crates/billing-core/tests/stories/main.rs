@@ -25,6 +25,7 @@ mod invoices;
 mod jobs;
 mod late_returns;
 mod leases;
+mod look_up_first;
 mod look_ups;
 mod lost_changes;
 mod months;

@@ -28,6 +28,9 @@ const LINES: &[&str] = &[
     "clerk judges P1|P2|R1|R1|R2 on inv is P1|P2|T1|standing|standing|reversed|checked",
     "op tells inv P1|P2|P3 pending|failed|succeeded |ref_N checked",
     "ana|ben answers inv/N none|none|charged|charged_id_P1|pending_id_P2|failed_id_P1|failed_id_P2",
+    "ana|ben answers inv/N all P3_failed|P1_succeeded|P1_pending|P1_failed |ref_N|DATE ; \
+     P3_failed|P2_succeeded_of_80_in_EUR|P2_pending_in_USD|P2_failed_never|P1_returned_R1_of_80|P1_reversed_R1 \
+     |ref_2|ref_9",
     "ana|ben gives inv back",
     "op retries|retries|requeues|revokes|cancels|forces inv",
     "clerk resolves inv/N not_charged|not_charged|charged_P1|charged_P2|charged_P1#2 confirmed",
@@ -121,6 +124,8 @@ fn play(seed: u64) {
         tokens: 0,
     };
     story.play.bootstrap();
+    story.play.prove_look_up();
+    story.play.shows_look_ups = seed.is_multiple_of(3);
     let keys = if seed.is_multiple_of(2) {
         "keys 1h"
     } else {

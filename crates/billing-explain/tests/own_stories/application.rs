@@ -12,7 +12,7 @@ use crate::world::World;
 
 const KEYS_HONOURED_MS: u64 = 7 * 24 * HOUR_MS;
 /// A look-up, a wait and another amount each take a further Begin.
-const BEGINS_MAX: usize = 5;
+const BEGINS_MAX: usize = 9;
 
 #[derive(Clone)]
 pub struct Version {
@@ -99,10 +99,34 @@ fn reason(state: &OwnChargeState) -> &OwnChargeState {
 
 /// Whether the state tells the application to stop calling.
 pub fn is_final(state: &OwnChargeState) -> bool {
-    matches!(
-        reason(state),
-        OwnChargeState::Paid { .. } | OwnChargeState::Cancelled
-    )
+    match reason(state) {
+        OwnChargeState::Search { state, .. } => is_final(state),
+        other => matches!(
+            other,
+            OwnChargeState::Paid { .. } | OwnChargeState::Cancelled
+        ),
+    }
+}
+
+/// Builds the answer of a look-up that has searched for the key.
+fn answer_to(question: &SearchQuestion, payment: Option<&Payment>) -> Command {
+    let found = payment.map(|payment| {
+        let status = match outcome_of(payment) {
+            OwnOutcome::Charged(OwnPayment {
+                amount, currency, ..
+            }) => PaymentStatus::Succeeded { amount, currency },
+            OwnOutcome::Pending(OwnPending { expected_in_ms, .. }) => {
+                PaymentStatus::Pending { expected_in_ms }
+            }
+            _ => PaymentStatus::Failed(failure(payment.status)),
+        };
+        Box::new(Found::new(reference(&payment.id), status))
+    });
+    Command::AnswerSearch(Box::new(AnswerSearch {
+        key: question.key.clone(),
+        ticket: question.ticket,
+        answer: found.map_or(SearchAnswer::NoPayment, SearchAnswer::One),
+    }))
 }
 
 /// Returns what the application may refund.
@@ -134,6 +158,11 @@ impl World {
                 OwnChargeState::OtherAmount { due } => amount = due.cast_signed(),
                 OwnChargeState::LookUp { state, ticket } => {
                     if !self.look_up(state, *ticket) {
+                        break;
+                    }
+                }
+                OwnChargeState::Search { question, .. } => {
+                    if !self.search(question) || self.application.is_finished {
                         break;
                     }
                 }
@@ -179,6 +208,9 @@ impl World {
             Ok(Reply::OwnChargeState(state)) => {
                 self.note(|| format!("Finish: {state}"));
                 self.application.is_finished = is_final(&state);
+                if let OwnChargeState::Search { question, .. } = reason(&state) {
+                    self.search(question);
+                }
                 Ok(())
             }
             other => Demand::AdviceIsAccepted.fail(format!("Finish gets {other:?}")),
@@ -186,6 +218,26 @@ impl World {
     }
 
     /// Returns whether a further Begin can get another answer.
+    fn search(&mut self, question: &SearchQuestion) -> bool {
+        let payment = self.provider.with_key(&question.key).cloned();
+        let status = payment.as_ref().map(|payment| payment.status);
+        if let Some(payment) = payment
+            .as_ref()
+            .filter(|_| status == Some(Outcome::Succeeds))
+        {
+            self.books.note_reported(&payment.id);
+        }
+        self.note(|| format!("look-up of {}: {status:?}", question.key));
+        let Ok(Reply::OwnChargeState(state)) =
+            self.node.send(answer_to(question, payment.as_ref()))
+        else {
+            return false;
+        };
+        self.application.is_finished = is_final(&state);
+        status != Some(Outcome::Runs)
+    }
+
+    /// Like `search`, for a ticket of release 7 or 8.
     fn look_up(&mut self, state: &OwnChargeState, ticket: LookUpTicket) -> bool {
         let (OwnChargeState::OutcomeUnknown { key, .. }
         | OwnChargeState::Pending { key: Some(key), .. }) = reason(state)
@@ -240,6 +292,12 @@ impl World {
                 Ok(Reply::OwnChargeState(state)) => match reason(&state) {
                     OwnChargeState::OtherAmount { due } => amount = due.cast_signed(),
                     OwnChargeState::NotBefore { wait_ms } => node.wait(*wait_ms),
+                    OwnChargeState::Search { state, question }
+                        if matches!(**state, OwnChargeState::NotBefore { .. }) =>
+                    {
+                        let _ =
+                            node.send(answer_to(question, self.provider.with_key(&question.key)));
+                    }
                     _ => break,
                 },
                 _ => break,

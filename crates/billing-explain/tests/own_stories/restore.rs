@@ -67,6 +67,14 @@ impl World {
                 LookUpAnswer::Failed { .. } => self.line_of(&found.key, Outcome::Declined),
                 LookUpAnswer::NoPayment => None,
             },
+            Command::AnswerSearch(found) => match found.answer {
+                SearchAnswer::One(one) => match one.status {
+                    PaymentStatus::Succeeded { .. } => self.line_of(&found.key, Outcome::Succeeds),
+                    PaymentStatus::Pending { .. } => self.line_of(&found.key, Outcome::Runs),
+                    _ => self.line_of(&found.key, Outcome::Declined),
+                },
+                _ => None,
+            },
             Command::Tick => None,
             other => Some(other),
         };

@@ -7,7 +7,7 @@ use billing_types::{
     AttemptState, ClusterTime, FencingToken, OwnCaller, ProviderId, RequestId, WallTime, rule,
 };
 
-use super::Attempt;
+use super::{Attempt, Proof};
 
 impl Attempt {
     /// Returns the fields of an own attempt, or None for any other.
@@ -47,6 +47,11 @@ impl Attempt {
     /// it.
     pub fn has_setting_of(&self, caller: OwnCaller) -> bool {
         self.sends_reference() == caller.sends_reference || !rule!(SameSettingContinues)
+    }
+
+    /// Whether the attempt has ended by its holder's word that no request has left.
+    pub fn was_not_sent(&self) -> bool {
+        matches!(self.proof, Some(Proof::Declined { .. })) && self.decline.is_none()
     }
 
     /// Whether the attempt is known to have gone to another provider than this one.

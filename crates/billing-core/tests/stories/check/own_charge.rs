@@ -6,7 +6,7 @@ use super::*;
 impl Play {
     /// Reads `asks inv-7 of 80 charging 50 keys 1h`. `again` repeats the caller's last request id
     /// and says so, and `unmarked` does not say so. `looks 5min` states a look-up with that time in
-    /// flight, and `reference` that the caller sends the reference.
+    /// flight, `reference` that the caller sends the reference, and `via psp` its provider.
     pub(super) fn begin_own(&mut self, who: &str, words: &[&str], token: FencingToken) -> Command {
         let debt = submission(words);
         let time = |word: &str, default_ms: u64| after(words, word).map_or(default_ms, ms);
@@ -42,7 +42,13 @@ impl Play {
                 keys_honoured: after(words, "keys").map(|life| ValidForMs::new(ms(life)).unwrap()),
             },
         };
-        if caller == OwnCaller::default() {
+        if let Some(provider) = after(words, "via") {
+            Command::BeginAtProvider(Box::new(BeginAtProvider {
+                attempt: BeginOwnAttempt { begin, caller },
+                provider: ProviderId::new(provider).unwrap(),
+                admission: Admission::Open,
+            }))
+        } else if caller == OwnCaller::default() {
             Command::BeginOwnCharge(Box::new(begin))
         } else {
             Command::BeginOwnAttempt(Box::new(BeginOwnAttempt { begin, caller }))
@@ -104,6 +110,12 @@ pub(super) fn finish(words: &[&str], token: FencingToken) -> Command {
         },
         other => panic!("unknown outcome: {other}"),
     };
+    let outcome = match (outcome, after(words, "in")) {
+        (OwnOutcome::Pending(pending), Some(code)) => {
+            OwnOutcome::PendingIn(pending, Currency::new(code).unwrap())
+        }
+        (outcome, _) => outcome,
+    };
     let finish = Box::new(FinishOwnCharge {
         key: key(words[1], "L"),
         token,
@@ -149,6 +161,13 @@ pub(super) fn state_in_words(state: &OwnChargeState) -> String {
             None => format!("pending: {payment}"),
         },
         OwnChargeState::LookUp { state, .. } => format!("look up; {}", state_in_words(state)),
+        OwnChargeState::Search { state, question } => match &**state {
+            OwnChargeState::OutcomeUnknown { .. } | OwnChargeState::Pending { .. } => {
+                format!("look up; {}", state_in_words(state))
+            }
+            OwnChargeState::NotBefore { .. } => format!("look {} up first", question.key),
+            _ => format!("check {}; {}", question.key, state_in_words(state)),
+        },
         OwnChargeState::Outdated { version } => format!("outdated by version {version}"),
         OwnChargeState::WithTotal { state, total } => {
             format!("{}; total {total}", state_in_words(state))

@@ -108,8 +108,7 @@ pub(crate) fn permit(
         }
     }
     if cx.has(Addition::ProvenLookUps) {
-        let provider = invoice.attempt_extension().provider;
-        provider.get_or_insert_with(|| begin.provider_name().cloned());
+        *invoice.attempt_extension().provider = Some(begin.provider_name().cloned());
         invoice.change().extension.answered_ticket = None;
     }
     let holder = RunningHolder {

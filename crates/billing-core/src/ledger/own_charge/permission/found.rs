@@ -60,7 +60,7 @@ fn is_money_back(status: &PaymentStatus) -> bool {
 }
 
 /// Records the status if it is news, and returns whether it shows a payment of the asked key that
-/// has not failed. `is_for_key`: it is the look-up's only answer, and so has that key.
+/// runs or has paid. `is_for_key`: it is the look-up's only answer, and so has that key.
 pub(super) fn record_found(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
@@ -97,7 +97,10 @@ pub(super) fn record_found(
             note_lost_entries(cx, invoice, number);
         }
     }
-    Ok(!is_failure && attempt.or(named) == Some(search.key.number))
+    // Some searches show a returned payment as failed.
+    let has_paid = !is_failure
+        || invoice.payment_of_attempt(search.key.number) == Some(&entry_of(invoice, payment));
+    Ok(has_paid && attempt.or(named) == Some(search.key.number))
 }
 
 /// Builds the news of a status. The only answer has the asked key, unless no attempt has that key

@@ -32,7 +32,9 @@ pub(super) fn take_callers_terms(cx: &mut Context, invoice: &mut InvoiceHandle, 
         return;
     };
     let number = attempt.number;
-    let brings_look_up = attempt.can_be_looked_up_by(begin.caller) && !attempt.has_look_up();
+    let brings_look_up = attempt.can_be_looked_up_by(begin.caller)
+        && !attempt.has_look_up()
+        && !attempt.is_at_other_provider(begin.provider_name());
     let in_flight_ms = begin.times.in_flight.get();
     let is_longer = begin.caller.states_in_flight
         && in_flight_ms > attempt.in_flight_ms()

@@ -34,7 +34,16 @@ pub(super) fn is_check_due(
         let is_it = |(id, number): &(InvoiceId, _)| *id == invoice.id && *number == attempt.number;
         return proof_of(cx, attempt).is_some_and(|proof| proof.missed.iter().any(is_it));
     }
-    let due_at = recorded_at(invoice, attempt).map(|at| at.plus(attempt.in_flight_ms()));
+    // A request that was reported as not sent may have paid too, and the search may have lagged.
+    let paid_at = if attempt.was_not_sent() {
+        let mut later = invoice
+            .attempts()
+            .filter(|later| later.number > attempt.number);
+        later.find_map(|later| recorded_at(invoice, later))
+    } else {
+        recorded_at(invoice, attempt)
+    };
+    let due_at = paid_at.map(|at| at.plus(attempt.in_flight_ms()));
     attempt.has_look_up()
         && due_at.is_some_and(|at| (at..at.plus(CHECK_AWAITED_MS)).contains(&wall))
         && rule!(PaymentIsChecked)
@@ -65,13 +74,13 @@ pub(super) fn note_checked(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
     number: AttemptNumber,
-    is_found: bool,
+    is_missed: bool,
 ) {
     let Some(extension) = invoice.change().slot.extension_mut(number) else {
         return;
     };
     let is_first = extension.was_checked.replace(()).is_none();
-    if !is_first || is_found || !rule!(MissWithdrawsProof) {
+    if !is_first || !is_missed || !rule!(MissWithdrawsProof) {
         return;
     }
     let words = format!("a look-up has missed the payment of attempt {number}");

@@ -1,6 +1,5 @@
 //! Takes the answer of a look-up: records what it has found, and then what it has not.
 
-use billing_types::look_up::AnsweredTicket;
 use billing_types::own_charge::BeginRefusal;
 use billing_types::{
     AnswerSearch, Found, OwnPayment, PaymentStatus, Rejection, Reply, SearchAnswer, WallTime, rule,
@@ -55,7 +54,8 @@ pub(crate) fn answer_search(
         note_found(cx, invoice, number);
     }
     if search.is_check {
-        note_checked(cx, invoice, number, shown == Shown::Payment);
+        let is_missed = shown != Shown::Payment && invoice.payment_of_attempt(number).is_some();
+        note_checked(cx, invoice, number, is_missed);
     }
     // What the answer has brought may have changed the invoice.
     let is_unchanged = is_current(cx, invoice, number, ticket) || !rule!(AnswerCountsForItsState);
@@ -180,10 +180,7 @@ fn record_absence(
         None => {}
     }
     if invoice.phase == Phase::Ready && is_recent(cx, ticket.ticket) {
-        invoice.change().extension.answered_ticket = Some(Box::new(AnsweredTicket {
-            ticket,
-            leader_since: cx.leader_since,
-        }));
+        invoice.change().extension.answered_ticket = Some(Box::new(ticket));
     }
     Ok(())
 }

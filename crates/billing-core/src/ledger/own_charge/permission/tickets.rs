@@ -1,6 +1,6 @@
 //! Decides when a caller must run its look-up, and for which key. Takes no answer.
 
-use billing_leases::{Attempt, Proof};
+use billing_leases::Attempt;
 use billing_types::limits::LOOK_UP_FRESH_MS;
 use billing_types::{
     Addition, AttemptNumber, ClusterTime, FinishOwnCharge, LookUpTicket, OwnChargeState, OwnLease,
@@ -32,8 +32,11 @@ pub(super) fn with_ticket(
     }
     let (number, search) = match state {
         _ if !begin.caller.has_look_up => return state,
-        OwnChargeState::Pending { .. } => (awaited_number(invoice, begin), BY_PAYMENT_ID),
-        OwnChargeState::OutcomeUnknown { .. } => (awaited_number(invoice, begin), search_of(begin)),
+        OwnChargeState::Pending { .. } => (number_of_pending(invoice), BY_PAYMENT_ID),
+        OwnChargeState::OutcomeUnknown { .. } => {
+            let attempt = awaited_attempt(invoice).filter(|open| open.has_setting_of(begin.caller));
+            (attempt.map(|open| open.number), search_of(begin))
+        }
         OwnChargeState::Paid { .. }
         | OwnChargeState::Cancelled
         | OwnChargeState::NeedsPerson { .. } => {
@@ -47,13 +50,11 @@ pub(super) fn with_ticket(
     }
 }
 
-/// Returns the attempt whose outcome is missing, if this caller can look it up. A pending payment
-/// that only a look-up has shown has no attempt, and may get no webhook either.
-fn awaited_number(invoice: &Invoice, begin: &Begin<'_>) -> Option<AttemptNumber> {
+/// Returns the number under which to ask about the pending payment. One that only a look-up has
+/// shown has no attempt, and may get no webhook either.
+fn number_of_pending(invoice: &Invoice) -> Option<AttemptNumber> {
     if let Some(attempt) = awaited_attempt(invoice) {
-        return attempt
-            .can_be_looked_up_by(begin.caller)
-            .then_some(attempt.number);
+        return Some(attempt.number);
     }
     let payment = invoice.awaited_payment()?;
     if payment.pending?.heard_at.is_some() {
@@ -63,7 +64,7 @@ fn awaited_number(invoice: &Invoice, begin: &Begin<'_>) -> Option<AttemptNumber>
 }
 
 fn number_to_check(cx: &Context, invoice: &Invoice, begin: &Begin<'_>) -> Option<AttemptNumber> {
-    let attempt = invoice.attempts().find(|attempt| {
+    let attempt = invoice.attempts().rfind(|attempt| {
         is_check_due(cx, invoice, attempt, cx.wall_earliest())
             && search_of_attempt(attempt) == Some(search_of(begin))
     })?;
@@ -107,8 +108,7 @@ fn unasked_unsent_attempt(invoice: &Invoice, begin: &Begin<'_>) -> Option<Attemp
     let newest = invoice
         .attempts()
         .rfind(|attempt| attempt.own().is_some())?;
-    let is_unasked = matches!(newest.proof, Some(Proof::Declined { .. }))
-        && newest.decline.is_none()
+    let is_unasked = newest.was_not_sent()
         && newest.extension.was_looked_up.is_none()
         && newest.has_setting_of(begin.caller);
     (is_unasked && rule!(UnsentKeyIsAskedAbout)).then_some(newest.number)
@@ -116,24 +116,16 @@ fn unasked_unsent_attempt(invoice: &Invoice, begin: &Begin<'_>) -> Option<Attemp
 
 /// Whether a look-up like the caller's has just found no payment for this number.
 fn has_fresh_answer(cx: &Context, invoice: &Invoice, number: AttemptNumber, search: u64) -> bool {
-    invoice
-        .extension
-        .answered_ticket
-        .as_ref()
-        .is_some_and(|answered| {
-            let ticket = answered.ticket;
-            ticket.search == search
-                && (answered.leader_since == cx.leader_since || !rule!(AnswerIsOfOneLeader))
-                && is_recent(cx, ticket.ticket)
-                && is_current(cx, invoice, number, ticket.ticket)
-        })
+    let answered = invoice.extension.answered_ticket.as_ref();
+    answered.is_some_and(|answered| {
+        answered.search == search
+            && is_recent(cx, answered.ticket)
+            && is_current(cx, invoice, number, answered.ticket)
+    })
 }
 
-/// Whether this leader has issued the ticket, and not long ago. A ledger that was rolled back has a
-/// new leader, and may have lost a payment that was made after the look-up.
 pub(super) fn is_recent(cx: &Context, ticket: LookUpTicket) -> bool {
-    (ticket.asked_at >= cx.leader_since || !rule!(AnswerIsOfOneLeader))
-        && ticket.asked_at.ms_until(cx.scalars.now) <= LOOK_UP_FRESH_MS
+    ticket.asked_at.ms_until(cx.scalars.now) <= LOOK_UP_FRESH_MS
 }
 
 /// Adds a ticket to the reply of a holder that has made a payment, if its look-up has no proof.
@@ -177,7 +169,7 @@ fn ask(
         .attempt(number)
         .and_then(|attempt| attempt.extension.has_former_payer)
         .and_then(|()| invoice.extension.former_payers.as_ref()?.last());
-    let ticket = ticket_at(invoice, number, cx.scalars.now);
+    let ticket = ticket_at(cx, invoice, number, cx.scalars.now);
     OwnChargeState::Search {
         state: Box::new(state),
         question: Box::new(SearchQuestion {
@@ -189,17 +181,24 @@ fn ask(
     }
 }
 
-/// Whether the invoice is as it was when the caller was asked about this number.
+/// Whether the invoice and the leader are as they were when the caller was asked about this number.
 pub(super) fn is_current(
     cx: &Context,
     invoice: &Invoice,
     number: AttemptNumber,
     ticket: LookUpTicket,
 ) -> bool {
-    ticket.asked_at <= cx.scalars.now && ticket_at(invoice, number, ticket.asked_at) == ticket
+    ticket.asked_at <= cx.scalars.now && ticket_at(cx, invoice, number, ticket.asked_at) == ticket
 }
 
-fn ticket_at(invoice: &Invoice, number: AttemptNumber, asked_at: ClusterTime) -> LookUpTicket {
+/// The digest includes the leader, because a ledger that was rolled back has a new one. It may have
+/// lost a payment that was made after the look-up.
+fn ticket_at(
+    cx: &Context,
+    invoice: &Invoice,
+    number: AttemptNumber,
+    asked_at: ClusterTime,
+) -> LookUpTicket {
     let attempt = invoice.attempt(number);
     let state = (
         &invoice.id,
@@ -207,6 +206,7 @@ fn ticket_at(invoice: &Invoice, number: AttemptNumber, asked_at: ClusterTime) ->
         (number, invoice.slot.number_last()),
         attempt.map(|attempt| (attempt, &attempt.extension.running_holders)),
         invoice.tracked_payments(),
+        rule!(AnswerIsOfOneLeader).then_some(cx.leader_since),
         asked_at,
     );
     LookUpTicket {

@@ -19,7 +19,6 @@ pub(super) fn kept_key(
         && attempt.extension.has_former_payer.is_none()
         && begin.times.keys_honoured.is_some()
         && attempt.has_setting_of(begin.caller)
-        && !attempt.is_at_other_provider(begin.provider_name())
         && invoice.amount_of_attempt(attempt) == Some(begin.amount);
     let is_in_time = !begin.caller.states_in_flight
         || is_key_honoured_after(cx, attempt, begin.times.in_flight.get());
@@ -50,10 +49,7 @@ pub(super) fn look_up_unsent(
     let Some(attempt) = unsent_attempt(cx, invoice) else {
         return false;
     };
-    if !attempt.can_be_looked_up_by(begin.caller)
-        || attempt.is_at_other_provider(begin.provider_name())
-        || kept_key(cx, invoice, begin).is_some()
-    {
+    if !attempt.can_be_looked_up_by(begin.caller) || kept_key(cx, invoice, begin).is_some() {
         return false;
     }
     let number = attempt.number;
