@@ -109,7 +109,7 @@ async fn report_payment(
 ))]
 async fn answer_look_up(
     caller: HttpCaller,
-    JsonBody(request): JsonBody<AnswerLookUpRequest>,
+    ReportBody(request): ReportBody<AnswerLookUpRequest>,
 ) -> Result<Response, Problem> {
     let request: v1::AnswerLookUpRequest = caller.convert("AnswerLookUp", request)?;
     let mut payments = caller.own_payments();
