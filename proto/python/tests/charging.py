@@ -1,6 +1,7 @@
 """What the tests of `charge_once` share: an invoice, a provider, and a lossy network."""
 
 import unittest
+import uuid
 from collections.abc import Callable, Iterator
 from concurrent import futures
 from contextlib import contextmanager
@@ -59,6 +60,18 @@ class Charging(unittest.TestCase):
         result = self.other.charge_once(self.name, **DEBT, send=raising(AssertionError("ran")))
         self.assertEqual((result.outcome, result.state.reason), (None, reason))
         return result.state
+
+
+def prove_look_up(client: billingd.Client) -> None:
+    """Lets a look-up at the client's provider find a payment, so that "no payment" counts."""
+    provider = Provider()
+
+    def look_up(attempt: billingd.LookUp) -> billingd.LookUpOutcome:
+        return billingd.Charged(f"pay-{attempt.key}") if provider.payments else billingd.NoPayment()
+
+    name = f"proof-{uuid.uuid4()}"
+    result = client.charge_once(name, **DEBT, send=provider.charge, look_up=look_up, in_flight=3600)
+    assert result.is_paid, result
 
 
 def is_listed(invoice_id: str) -> bool:

@@ -8,8 +8,17 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import billingd
-from billingd import Charged, ChargeReason, Failed, Pending, Refunded, Returned, Reversed, Unknown
-from charging import DEBT, Charging, is_listed, returning, state_of
+from billingd import (
+    Charged,
+    ChargeReason,
+    Failed,
+    NoAnswer,
+    Pending,
+    Refunded,
+    Returned,
+    Reversed,
+)
+from charging import DEBT, Charging, is_listed, prove_look_up, returning, state_of
 from support import PATIENCE, billingctl, manuals_call, wait_until
 
 
@@ -25,8 +34,8 @@ class LaterNews(Charging):
 
     def lose_outcome(self, **arguments: Any) -> None:
         def has_sent() -> bool:
-            result = self.charge(returning(Unknown()), look_up=returning(None), **arguments)
-            return isinstance(result.outcome, Unknown)
+            result = self.charge(returning(NoAnswer()), look_up=returning([]), **arguments)
+            return isinstance(result.outcome, NoAnswer)
 
         wait_until(has_sent)
 
@@ -105,7 +114,7 @@ class Purposes(LaterNews):
         self.report(self.refund(None), 0)
         self.assertTrue(is_listed(self.name))
 
-    def test_the_purpose_in_a_look_ups_answer_is_ignored(self) -> None:
+    def test_the_purpose_in_a_look_ups_single_answer_is_ignored(self) -> None:
         self.lose_outcome(in_flight=60)
         result = self.charge(look_up=returning(self.refund("overpayment")), in_flight=60)
         self.assertEqual((result.is_paid, result.needs_person), (True, False))
@@ -195,6 +204,7 @@ class LookUps(LaterNews):
         self.assertFalse(self.provider.payments)
 
     def test_a_stolen_card_that_a_look_up_has_found_gets_no_second_request(self) -> None:
+        prove_look_up(self.client)
         self.lose_outcome(in_flight=1, send_window=3)
         wait_until(lambda: state_of(self.other, self.name).wait == 0)
         stolen = returning(Failed(self.payment, "stolen_card", never=True))

@@ -88,13 +88,13 @@ class Invoice:
                 return billingd.Declined("customer_not_found", never=True)
             self.card = "pays"
             if card == "loses the request":
-                raise ConnectionError
+                return billingd.NoAnswer("the connection broke")
             status = "pending" if card == "debits" else "succeeded"
             name = f"pay-{self.id}-{len(self.books)}"
             taken = Payment(name, permission.key, row.customer_id, permission.amount_minor, status)
             self.books.append(taken)
         if card == "loses the reply":
-            raise ConnectionError
+            return billingd.NoAnswer("the connection broke")
         return billingd.Pending(name) if card == "debits" else billingd.Charged(name)
 
     def look_up(self, attempt: billingd.LookUp) -> billingd.LookUpOutcome:
@@ -124,8 +124,6 @@ class Invoice:
                 send_window=5,
                 ttl=300,
             ).state
-        except ConnectionError:
-            return None
         except billingd.Refused as refused:
             # An outdated instance is refused once the corrected customer has paid.
             if row.customer_id == self.row.customer_id or "customer_id" not in str(refused):

@@ -192,7 +192,7 @@ class Instalments(Charging):
 
     def test_a_payment_whose_reply_was_lost_stops_the_split(self) -> None:
         look_up = {"look_up": returning(billingd.Charged(self.name)), "in_flight": 1}
-        self.charge(self.charges_and_times_out, **look_up)
+        self.charge(self.charges_and_times_out)
         self.credit_the_rest()
         self.assertFalse(self.may_split(**look_up))
         self.assertEqual(self.client.get_own_invoice(self.name).to_refund_minor, 4900)

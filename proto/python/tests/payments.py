@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest import mock
+from uuid import uuid4
 
 import billingd
 from billingd import (
@@ -19,6 +20,7 @@ from billingd import (
     Declined,
     Failed,
     LookUp,
+    NoAnswer,
     NoPayment,
     NotSent,
     Pending,
@@ -34,6 +36,7 @@ from charging import (
     is_listed,
     lose_reply,
     network,
+    prove_look_up,
     raising,
     returning,
     state_of,
@@ -56,12 +59,6 @@ class Payments(Charging):
 
         wait_until(has_sent)
         return results[-1].state
-
-    def lose_outcome(self, **arguments: Any) -> ChargeState:
-        """Leaves an unknown outcome whose time in flight is over."""
-        state = self.begin(Unknown(), look_up=returning(None), **SHORT, **arguments)
-        wait_until(lambda: state_of(self.other, self.name).wait == 0)
-        return state
 
     def report(self, news: billingd.PaymentNews, **arguments: Any) -> ChargeState:
         return self.other.report_payment(self.name, news, **arguments)
@@ -188,6 +185,19 @@ class News(Payments):
 
 
 class LookUps(Payments):
+    def setUp(self) -> None:
+        """Gives the test its own provider, whose look-up has found a payment."""
+        super().setUp()
+        client = billingd.Client(ENDPOINTS, holder="ana", timeout=PATIENCE, provider=str(uuid4()))
+        self.client = self.enterContext(client)
+        prove_look_up(self.client)
+
+    def lose_outcome(self) -> ChargeState:
+        """Leaves an attempt without an answer whose time in flight is over."""
+        state = self.begin(NoAnswer(), look_up=returning(NoPayment()), **SHORT)
+        wait_until(lambda: state_of(self.other, self.name).wait == 0)
+        return state
+
     def look_up(self, look_up: Any, **arguments: Any) -> billingd.ChargeResult:
         return self.charge(look_up=look_up, in_flight=1, **arguments)
 
@@ -218,8 +228,8 @@ class LookUps(Payments):
         for sends_reference, name in (True, "key"), (False, "reference"):
             self.name = f"{self.name}-{name}"
 
-            def send(permission: Permission, name: str = name) -> Unknown:
-                return Unknown(getattr(permission, name))
+            def send(permission: Permission, name: str = name) -> NoAnswer:
+                return NoAnswer(getattr(permission, name))
 
             charge = partial(self.charge, send, sends_reference=sends_reference, **SHORT)
 
@@ -243,7 +253,7 @@ class LookUps(Payments):
         self.assertFalse(self.provider.payments)
 
     def test_no_payment_does_not_count_during_the_time_in_flight(self) -> None:
-        self.begin(Unknown(), look_up=returning(None), in_flight=3600)
+        self.begin(NoAnswer(), look_up=returning(NoPayment()), in_flight=3600)
         with network(self.client, "AnswerLookUp", at_first()) as answers:
             state = self.look_up(returning(NoPayment())).state
         self.assertIs(state.reason, ChargeReason.OUTCOME_UNKNOWN)
@@ -276,7 +286,7 @@ class LookUps(Payments):
     def test_an_exception_or_another_value_changes_nothing(self) -> None:
         self.lose_outcome()
         coroutine = asyncio.sleep(0, NoPayment())
-        values: list[object] = [None, False, [], "", NoPayment, coroutine]
+        values: list[object] = [None, False, [None], "", NoPayment, coroutine]
         values += [Declined("no"), NotSent(), Unknown(), Charged("PM", amount_minor=0)]
         with network(self.client, "AnswerLookUp", at_first()) as answers:
             self.assertRaises(KeyError, self.look_up, raising(KeyError()))
@@ -371,21 +381,23 @@ class Guide(unittest.TestCase):
         self.enterContext(self.program["client"])
         self.program.update(pay=self.pay, search=self.search, logging=mock.Mock())
         self.books: dict[str, dict[str, Any]] = {}
-        self.invoice_id = ""
         self.is_down = False
+        self.refused = 0
 
-    def pay(self, amount_minor: int, reference: str) -> dict[str, Any]:
+    def pay(self, **request: Any) -> dict[str, Any]:
         if self.is_down:
+            self.refused += 1
             raise ConnectionRefusedError
-        payment = {"id": f"PM-{reference}", "status": "succeeded", "amount": amount_minor}
-        self.books[reference] = payment | {"invoice_id": self.invoice_id}
+        at = datetime.now(UTC) - timedelta(minutes=5)  # The webhooks' dates are later.
+        payment: dict[str, Any] = {"id": f"PM-{uuid4()}", "status": "succeeded", "status_at": at}
+        payment |= request
+        self.books[payment["id"]] = payment
         return payment
 
-    def search(self, reference: str) -> list[dict[str, Any]]:
-        return [self.books[reference]] if reference in self.books else []
+    def search(self, invoice_id: str) -> list[dict[str, Any]]:
+        return [row for row in self.books.values() if row["invoice_id"] == invoice_id]
 
     def collect(self, invoice_id: str) -> Any:
-        self.invoice_id = invoice_id
         row = {"total_minor": 4900, "version": 1, "is_paid": False}
         self.program["invoices"].setdefault(invoice_id, row)
         return self.program["collect"](invoice_id)
@@ -396,36 +408,29 @@ class Guide(unittest.TestCase):
         return all(self.program["invoices"][invoice_id]["is_paid"] for invoice_id in invoices)
 
     def test_an_unexpected_answer_is_looked_up_and_not_charged_again(self) -> None:
-        self.program["pay"] = lambda *request: self.pay(*request) | {"status": "server_error"}
+        self.program["pay"] = lambda **request: self.pay(**request) | {"status": "server_error"}
         self.assertEqual(self.collect("unexpected"), 60)
         self.assertIsNone(self.collect("unexpected"))
         self.assertTrue(self.program["invoices"]["unexpected"]["is_paid"])
         self.assertEqual(len(self.books), 1)
 
-    def test_the_look_up_prefers_a_success_then_a_running_payment_then_the_awaited_one(
-        self,
-    ) -> None:
-        found: list[dict[str, Any]] = [
-            {"status": "failed", "id": "PM-other", "code": "funds"},
-            {"status": "failed", "id": "PM-awaited", "code": "funds"},
-            {"status": "returned", "id": "PM-returned", "return": {"id": "RT", "amount": 4900}},
-            {"status": "refunded", "id": "PM-refunded", "refund": {"id": "RF", "amount": 900}},
-            {"status": "pending", "id": "PM-running"},
-            {"status": "succeeded", "id": "PM-paid", "amount": 4900},
-        ]
-        self.program["search"] = lambda _: found
-        while found:
-            status = self.program["look_up"](LookUp("R", True, "PM-awaited"))
-            self.assertEqual(status.payment_id, found.pop()["id"])
+    def test_the_look_up_finds_a_payment_from_the_checkout(self) -> None:
+        self.pay(invoice_id="checkout", amount=4900, currency="EUR", customer="cus_42")
+        wait_until(lambda: self.has_charged(["checkout"]))
+        self.assertEqual(len(self.books), 1)
+        self.assertFalse(is_listed("checkout"))
+
+    def test_nothing_is_charged_while_the_search_fails(self) -> None:
+        self.program["search"] = raising(ConnectionRefusedError())
+        self.assertEqual(self.collect("unsearched"), 60)
+        self.assertFalse(self.books)
 
     def test_the_run_goes_on_by_itself_after_an_outage(self) -> None:
         invoices = [f"down-{number}" for number in range(60)]
         collect = self.program["collect"]
-        failures = self.program["logging"].exception
 
         def collect_sooner(invoice_id: str) -> float | None:
             """The provider is back after the first pass. No wait is longer than a second."""
-            self.invoice_id = invoice_id
             self.is_down = invoice_id not in self.program["invoices"]
             row = {"total_minor": 4900, "version": 1, "is_paid": False}
             self.program["invoices"].setdefault(invoice_id, row)
@@ -434,15 +439,15 @@ class Guide(unittest.TestCase):
 
         self.program["collect"] = collect_sooner
         self.program["run"](invoices)
-        self.assertIn(failures.call_count, range(10, 16))
+        self.assertIn(self.refused, range(10, 16))
         self.assertCountEqual([payment["invoice_id"] for payment in self.books.values()], invoices)
         self.assertNotIn("down-", billingctl("invoice", "list", "--needs-person", "-o", "name"))
 
     def send_webhook(self, kind: str, minutes_ago: int, details: dict[str, Any]) -> None:
         """Sends an event about the only payment."""
-        ((reference, payment),) = self.books.items()
+        (payment,) = self.books.values()
         at = datetime.now(UTC) - timedelta(minutes=minutes_ago)
-        event = {"type": kind, "payment": payment | {"reference": reference}}
+        event = {"type": kind, "payment": payment}
         self.program["on_webhook"](event | details | {"happened_at": at.isoformat()})
 
     def test_the_webhook_handler_reports_a_refund_and_its_failure(self) -> None:
@@ -469,8 +474,9 @@ class Guide(unittest.TestCase):
         self.assertEqual(len(self.books), 1)
 
     def test_a_failed_debit_that_the_provider_will_retry_is_pending(self) -> None:
-        payment = {"id": "PM-retried", "status": "failed", "code": "funds", "will_retry": True}
-        self.assertEqual(self.program["status_of"](payment), Pending("PM-retried"))
+        payment = {"id": "PM-retried", "status": "failed", "code": "funds", "currency": "EUR"}
+        retried = self.program["status_of"](payment | {"will_retry": True})
+        self.assertEqual(retried, Pending("PM-retried", currency="EUR"))
         final = self.program["status_of"](payment | {"will_retry": False})
         self.assertEqual(final, Failed("PM-retried", "funds"))
 

@@ -132,6 +132,8 @@ class Arguments(Charging):
         payment = {"payment_id": "pay"}
         self.check(partial(report, Charged), payment, amount_minor="int None")
         self.check(partial(report, Pending), payment, expected_in=WAIT)
+        for status in Charged, Pending:
+            self.check(partial(report, status), payment, currency="str None")
         failed = payment | {"code": "no"}
         self.check(partial(report, Failed), failed, retry_in=WAIT, never="bool None")
         self.check(partial(report, Failed), failed, code=f"{PROVIDERS_ID} None")
@@ -205,6 +207,7 @@ class Outcomes(Charging):
         self.check(Pending, "payment_id", "pending.payment_id", sent, "")
         self.check(Declined, "code", "declined.code", sent, "")
         self.check(NotSent, "detail", "not_sent.detail", sent, "")
+        self.check(billingd.NoAnswer, "detail", "no_answer.detail", sent, "")
         self.check(billingd.Unknown, "detail", "unknown.detail", sent, "")
 
     def test_a_wait_is_sent_or_logged(self) -> None:

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::Result;
 use billing_client::Token;
@@ -13,6 +14,9 @@ use billing_testkit::harness::{
     Cluster, ClusterOptions, NodeHost, Output, Process, Signal, VirtualNetwork, binary, free_ports,
 };
 use billing_testkit::{python_with, require, require_command};
+
+/// The longest file of tests waits for two minutes.
+const RUN_TIME_MAX: Duration = Duration::from_secs(400);
 
 /// The path of a file in `proto/python/tests`.
 pub fn python_test(file: &str) -> PathBuf {
@@ -37,6 +41,7 @@ async fn passes(mut python: Command, cluster: &mut Cluster) -> Result<()> {
         .env("NODE_PROCESS", cluster.node(1)?.pid().to_string());
     let output = Output::File(cluster.folder().join("python.log"));
     let mut tests = Process::start("python", python, &output)?;
+    tests.ended(RUN_TIME_MAX).await?;
     tests.expect_exit(0, &["\nOK"]).await
 }
 
@@ -98,10 +103,30 @@ async fn reversals_early_news_and_found_returns_leave_one_payment() -> Result<()
 
 #[tokio::test]
 #[ignore = "needs Python"]
-async fn a_function_has_ended_only_if_nothing_of_it_can_go_on() -> Result<()> {
-    if python_with("aiohttp, requests").is_none() {
+async fn the_look_up_runs_before_each_attempt_and_checks_each_payment() -> Result<()> {
+    passes_with_one_node("look_ups.py").await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn no_accident_makes_a_customer_pay_twice_unseen() -> Result<()> {
+    let Some(mut python) = python_running("second_payments.py") else {
         return Ok(());
-    }
+    };
+    python.env("BILLINGD_PROGRAM", binary("billingd")?);
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
+    passes(python, &mut cluster).await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn an_outage_does_not_use_up_the_holders_of_a_key() -> Result<()> {
+    passes_with_one_node("key_holders.py").await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn a_function_has_ended_only_if_its_outcome_says_so() -> Result<()> {
     passes_with_one_node("function_ended.py").await
 }
 
