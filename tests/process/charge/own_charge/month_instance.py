@@ -12,7 +12,6 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
-from functools import partial
 from typing import Any
 
 import billingd
@@ -40,21 +39,30 @@ def status_of(payment: Any) -> Any:
             return billingd.Returned(payment["id"], **back)
 
 
-def send(invoice_id: str, permission: billingd.Permission) -> Any:
-    request = {"reference": permission.reference, "amount_minor": permission.amount_minor}
-    payment = post(f"{settings['provider']}/payments", {"invoice_id": invoice_id, **request})
+def send(permission: billingd.Permission) -> Any:
+    request = {
+        "invoice_id": permission.invoice_id,
+        "reference": permission.reference,
+        "amount_minor": permission.amount_minor,
+    }
+    try:
+        payment = post(f"{settings['provider']}/payments", request)
+    except OSError as error:  # The connection has broken, or the status is 503.
+        return billingd.NoAnswer(type(error).__name__)
     if payment["status"] == "failed":
         return billingd.Declined("insufficient_funds", retry_in=RETRY_IN)
     return status_of(payment)
 
 
-def look_up(attempt: billingd.LookUp) -> Any:
-    found = post(f"{settings['provider']}/search", {"reference": attempt.reference})
-    for status in "succeeded", "returned", "pending", "failed":
-        for payment in found:
-            if payment["status"] == status:
-                return status_of(payment)
-    return billingd.NoPayment()
+def look_up(attempt: billingd.LookUp) -> list[billingd.Found]:
+    return [
+        billingd.Found(
+            status_of(payment),
+            reference=payment["reference"],
+            at=datetime.fromisoformat(payment["at"]),
+        )
+        for payment in post(f"{settings['provider']}/search", {"invoice_id": attempt.invoice_id})
+    ]
 
 
 class Webhooks(JsonHandler):
@@ -72,7 +80,7 @@ def is_open(invoice_id: str) -> bool:
             total_minor=settings["totals"][invoice_id],
             currency="EUR",
             customer_id=f"cus-{invoice_id}",
-            send=partial(send, invoice_id),
+            send=send,
             look_up=look_up if settings["in_flight"] else None,
             in_flight=settings["in_flight"],
             keys_honoured=settings["keys_honoured"],

@@ -39,7 +39,8 @@ class Fate(enum.Enum):
     ALWAYS_FAILS = enum.auto()
     REPLY_IS_LOST = enum.auto()
     GOES_BACK = enum.auto()
-    # The outage lasts until each invoice with one of these two has had a request.
+    # An invoice with one of these two meets the outage at its first request, so after its first
+    # look-up. The outage lasts until all of them have met it.
     CHARGED_IN_OUTAGE = enum.auto()
     DROPPED_IN_OUTAGE = enum.auto()
 
@@ -117,7 +118,7 @@ class Provider:
             def answer(self, request: Any) -> tuple[int, object] | None:
                 with provider.lock:
                     if self.path == "/search":
-                        return provider._search(request["reference"])
+                        return provider._search(request["invoice_id"])
                     return provider._pay(**request)
 
         self.url = serve(Handler)
@@ -178,9 +179,10 @@ class Provider:
                 delay = self._random.uniform(0, WEBHOOK_DELAY_MAX)
                 self._webhooks.append((now + delay, payment.shown()))
 
-    def _search(self, reference: str) -> tuple[int, object]:
-        if self._before_outage_ends or self.kind.search_lag is None:
+    def _search(self, invoice_id: str) -> tuple[int, object]:
+        is_down = self._before_outage_ends and invoice_id not in self._before_outage_ends
+        if is_down or self.kind.search_lag is None:
             return 503, "down"
         until = time.monotonic() - self.kind.search_lag
-        found = self._by_reference[reference]
+        found = self.books[invoice_id]
         return 200, [payment.shown() for payment in found if payment.created <= until]
