@@ -53,14 +53,14 @@ export interface ChargeRequest {
   currency: string;
   customerId: Id;
   /**
-   * Sends one request to the provider, with retries and redirects off. An error or any other value
-   * than these means unknown. When it ends, no work that it has started may still send.
+   * Sends one request to the provider, with retries and redirects off. Return `NoAnswer` for your
+   * HTTP library's own errors. Any error or other value means that the request may still leave.
    */
   send: (permission: Permission) => Outcome | Failed | PromiseLike<Outcome | Failed>;
   /**
-   * Asks the provider about an earlier attempt that is pending or unknown, at most once in a call.
-   * Read all its payments, from all pages: a success wins, then a running one, and then a failure.
-   * An error or any other value changes nothing. If the answer frees the invoice, `send` follows.
+   * Searches the provider for the invoice's payments: before each attempt, while one is open, and
+   * to check a new payment. It may run several times in a call. Return all of them, from all pages.
+   * After an error or any other value, nothing is charged. An error in a check is only logged.
    */
   lookUp?: ((attempt: LookUp) => LookUpAnswer | PromiseLike<LookUpAnswer>) | undefined;
   /**
@@ -161,7 +161,7 @@ export class Client {
    * number of processes may call this for the same invoice.
    *
    * Rejects with `Refused`, `Unavailable` or `LeaseLost` instead of calling `send`, with
-   * `NotReported` after it, and with any error of `send` or `lookUp`.
+   * `NotReported` after it, and with any error of `send`, or of `lookUp` outside a check.
    */
   chargeOnce(invoiceId: Id, options: ChargeRequest): Promise<ChargeResult>;
   /**
@@ -239,6 +239,12 @@ export class Client {
  * look-up that finds no payment needs a person.
  */
 export interface Permission {
+  /** Give it to the provider too, so that your look-up finds all payments of the invoice. */
+  readonly invoiceId: string;
+  /** The customer to charge. */
+  readonly customerId: string;
+  /** The ISO 4217 code of the amount. */
+  readonly currency: string;
   /** Names the attempt. Give it to the provider uncut, unless you have set `sendsReference`. */
   readonly key: string;
   /** Names the attempt in 20 capital letters and digits. Send it only with `sendsReference`. */
@@ -255,15 +261,22 @@ export interface Permission {
   readonly maySend: boolean;
 }
 
-/** The attempt to search for. The name that you do not send throws, because it finds nothing. */
+/** What to search for. The name that you do not send throws, because it finds nothing. */
 export interface LookUp {
+  /** Search for exactly this id. */
+  readonly invoiceId: string;
+  /** The customer whose payments you are to search. */
+  readonly customerId: string;
+  readonly currency: string;
+  /** Whether the attempt is pending or unknown. Otherwise it has ended, or is the next one. */
+  readonly isOpen: boolean;
   /** Only without `sendsReference`. */
   readonly key: string;
   /** Only with `sendsReference`. */
   readonly reference: string;
   /**
    * The id of the pending payment, or its hash if it has over 128 bytes or a control character.
-   * `undefined`: the outcome is unknown.
+   * `undefined`: none is pending, or billingd checks that your search finds the payment.
    */
   readonly paymentId: string | undefined;
 }
@@ -271,29 +284,39 @@ export interface LookUp {
 /** A provider's payment. `send`, `lookUp` and `reportPayment` all take it. */
 export type PaymentStatus = Charged | Pending | Failed;
 /** How an attempt has ended. The audit log keeps codes and details, so put no secrets in them. */
-export type Outcome = Charged | Pending | Declined | NotSent | Unknown;
-/** What `lookUp` returns. */
-export type LookUpAnswer = PaymentStatus | Returned | Refunded | NoPayment;
+export type Outcome = Charged | Pending | Declined | NotSent | NoAnswer | Unknown;
+/** What `lookUp` returns: all that the provider has for the invoice, or the attempt's status. */
+export type LookUpAnswer = readonly Found[] | PaymentStatus | Returned | Refunded | NoPayment;
 /** What a webhook says. */
 export type PaymentEvent = PaymentStatus | Returned | Refunded | Reversed;
 
 /** The provider has taken the money. */
-export function Charged(paymentId?: Id, options?: Pick<Charged, "amountMinor">): Charged;
+export function Charged(
+  paymentId?: Id,
+  options?: Pick<Charged, "amountMinor" | "currency">,
+): Charged;
 export interface Charged {
   readonly kind: "charged";
   /** The provider's id. Without one, the cluster derives it from the key. News needs one. */
   readonly paymentId?: Id | undefined;
   /** What was taken. Default: the amount of the permission. */
   readonly amountMinor?: Amount | undefined;
+  /** The ISO 4217 code in upper case. Default: the invoice's. */
+  readonly currency?: string | undefined;
 }
 
 /** The provider decides later, or may retry. No attempt follows until the outcome is known. */
-export function Pending(paymentId: Id, options?: Pick<Pending, "expectedInMs">): Pending;
+export function Pending(
+  paymentId: Id,
+  options?: Pick<Pending, "expectedInMs" | "currency">,
+): Pending;
 export interface Pending {
   readonly kind: "pending";
   readonly paymentId: Id;
   /** A person is asked three days after this time, and after 21 days at the latest. */
   readonly expectedInMs?: number | undefined;
+  /** The ISO 4217 code in upper case. Default: the invoice's. */
+  readonly currency?: string | undefined;
 }
 
 export interface RetryOptions {
@@ -310,7 +333,10 @@ export interface Declined extends RetryOptions {
   readonly code: Id;
 }
 
-/** You have not called your HTTP library. None of its errors proves that nothing was sent. */
+/**
+ * You have not called your HTTP library, or the provider has answered with a rate limit that it
+ * documents as not charging. No error of the library proves that nothing was sent.
+ */
 export function NotSent(detail?: string, options?: Pick<NotSent, "retryInMs">): NotSent;
 export interface NotSent {
   readonly kind: "not_sent";
@@ -319,7 +345,18 @@ export interface NotSent {
   readonly retryInMs?: number | undefined;
 }
 
-/** The request may have charged the customer. */
+/**
+ * Your HTTP library has made this very request, and it is over without a result: a time-out, a
+ * broken connection, a status 5xx. A look-up that finds no payment can then end the attempt. Never
+ * return it when you only stop waiting, as for a queued job or after `Promise.race`.
+ */
+export function NoAnswer(detail?: string): NoAnswer;
+export interface NoAnswer {
+  readonly kind: "no_answer";
+  readonly detail?: string | undefined;
+}
+
+/** The request may have charged the customer, or may still do so. "No payment" needs a person. */
 export function Unknown(detail?: string): Unknown;
 export interface Unknown {
   readonly kind: "unknown";
@@ -335,6 +372,23 @@ export interface Failed extends RetryOptions {
   readonly kind: "failed";
   readonly paymentId: Id;
   readonly code: Id;
+}
+
+/** One entry of a look-up's list, which has at most 200, in any order. */
+export function Found(status: PaymentEvent, options: Omit<Found, "kind" | "status">): Found;
+export interface Found {
+  readonly kind: "found";
+  /** It needs the payment's id. */
+  readonly status: PaymentEvent;
+  /**
+   * The reference or key that the provider shows with the payment. `null`: it shows none. Such a
+   * payment needs a person, unless it states the invoice's customer, currency and amount due.
+   */
+  readonly reference: string | null;
+  /** The provider's time of this status. */
+  readonly at?: Date | undefined;
+  /** Your id of the customer who has paid. */
+  readonly customerId?: Id | undefined;
 }
 
 /** The provider has answered, and shows no payment for the attempt. */
@@ -366,8 +420,8 @@ export interface Refunded {
   readonly amountMinor: Amount;
   /**
    * Default: it is goodwill if the invoice has one payment, and was never overpaid or lowered.
-   * Otherwise it returns an overpayment, and a person decides about any rest. In a look-up's
-   * answer, the purpose is ignored.
+   * Otherwise it returns an overpayment, and a person decides about any rest. A look-up states the
+   * purpose only in a list.
    */
   readonly purpose?: RefundPurpose | undefined;
 }

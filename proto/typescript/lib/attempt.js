@@ -5,7 +5,6 @@
 const { typeName } = require("./check.js");
 const { BillingdError, NotReported, Unavailable } = require("./errors.js");
 const { Lease } = require("./lease.js");
-const { Watch, hasGivenUp } = require("./leftovers.js");
 const { NotSent, Unknown } = require("./outcomes.js");
 const { hasKind, isOutcome, reportOf } = require("./reports.js");
 const { Deadline, pause } = require("./time.js");
@@ -30,12 +29,10 @@ class Attempt {
   /** @type {Set<"key" | "reference">} */
   #namesRead = new Set();
   /**
-   * This and `#mayGoOn` are right at each point at which an error can be thrown.
+   * It is right at each point at which an error can be thrown.
    * @type {api.Outcome | api.Failed}
    */
   #outcome = NotSent("the call was aborted", SOON);
-  /** Whether work that `send` has started may still send. */
-  #mayGoOn = false;
 
   /**
    * @param {Charge} charge
@@ -74,32 +71,22 @@ class Attempt {
 
   async #send() {
     const { send, signal } = this.#charge;
-    const watch = new Watch();
     void this.#renewUntilLeft();
     this.#outcome = Unknown("the function was cancelled");
-    this.#mayGoOn = true;
     try {
-      const returned = await watch.run(async () => send(this.#permission()));
-      this.#left.abort();
-      if (hasKind(returned, "charged", "pending")) {
-        // The provider has answered the request.
-        this.#outcome = returned;
-        this.#mayGoOn = false;
-      } else if (!isOutcome(returned)) {
+      const returned = await send(this.#permission());
+      if (!isOutcome(returned)) {
         this.#outcome = Unknown(`the function has returned no outcome, but ${typeName(returned)}`);
-      } else if (!signal?.aborted) {
-        this.#mayGoOn = await watch.hasLeftovers();
-        const isInDoubt = this.#mayGoOn && returned.kind === "not_sent";
-        this.#outcome = isInDoubt ? Unknown("the function has left work that may send") : returned;
+      } else if (!signal?.aborted || hasKind(returned, "charged", "pending")) {
+        // After an abort, only a payment counts, because the request may have been on its way.
+        this.#outcome = returned;
       }
     } catch (error) {
-      this.#left.abort();
       // Only the type's name, because an error's text can contain a secret.
       this.#outcome = Unknown(`the function has raised ${typeName(error)}`);
-      this.#mayGoOn = signal?.aborted || hasGivenUp(error) || (await watch.hasLeftovers());
       throw error;
     } finally {
-      watch.close();
+      this.#left.abort();
     }
   }
 
@@ -115,6 +102,9 @@ class Attempt {
       }
     };
     return {
+      invoiceId: granted.invoice_id,
+      customerId: granted.customer_id,
+      currency: granted.currency,
       token: granted.token,
       continued: granted.continued,
       // A JSON logger must not count as a reader of both names.
@@ -158,35 +148,29 @@ class Attempt {
     }
   }
 
-  /** Whether a look-up that finds no payment may end this attempt without a person. */
-  #hasEnded() {
-    const { sendsReference, warn } = this.#charge;
-    const { key } = this.#granted;
-    // After a read of both names, as by a spread, the provider may have got either one.
-    if (this.#namesRead.has(sendsReference ? "key" : "reference")) {
-      const advice = "read only the reference with sendsReference, and only the key without it";
-      warn(`a look-up may miss attempt ${key}: ${advice} (a spread reads both)`);
-      return false;
-    }
-    if (this.#mayGoOn && this.#outcome.kind === "unknown") {
-      warn(
-        `work of send may still run, so attempt ${key} needs a person unless a payment is found`,
-      );
-    }
-    return !this.#mayGoOn;
+  /** After a read of both names, as by a spread, the provider may have got either one. */
+  #hasReadWrongName() {
+    return this.#namesRead.has(this.#charge.sendsReference ? "key" : "reference");
   }
 
   async #report() {
     const { nodes, lease, warn, reportForMs } = this.#charge;
     const { key, token, amount_minor } = this.#granted;
     if (lease) Lease.endByReport(lease);
+    const hasReadWrongName = this.#hasReadWrongName();
+    if (hasReadWrongName) {
+      const advice = "read only the reference with sendsReference, and only the key without it";
+      warn(`a look-up may miss attempt ${key}: ${advice} (a spread reads both)`);
+      // A look-up that finds no payment must not end this attempt.
+      if (this.#outcome.kind === "no_answer") this.#outcome = Unknown(this.#outcome.detail);
+    }
     const { outcome, fields } = reportOf(this.#outcome, amount_minor, warn);
     const report = {
       key,
       token,
       outcome: outcome.kind,
       ...fields,
-      function_ended: this.#hasEnded(),
+      function_ended: outcome.kind !== "unknown" && !hasReadWrongName,
     };
     const done = new AbortController();
     void pause(nodes.timeoutMs, done.signal).then((isLate) => {

@@ -6,7 +6,6 @@ module.exports = {
   asyncHooks: process.getBuiltinModule("node:async_hooks"),
   childProcess: process.getBuiltinModule("node:child_process"),
   crypto: process.getBuiltinModule("node:crypto"),
-  diagnostics: process.getBuiltinModule("node:diagnostics_channel"),
   fs: process.getBuiltinModule("node:fs"),
   http: process.getBuiltinModule("node:http"),
   https: process.getBuiltinModule("node:https"),
@@ -16,5 +15,4 @@ module.exports = {
   timers: process.getBuiltinModule("node:timers/promises"),
   tls: process.getBuiltinModule("node:tls"),
   types: process.getBuiltinModule("node:util/types"),
-  v8: process.getBuiltinModule("node:v8"),
 };

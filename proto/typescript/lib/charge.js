@@ -1,5 +1,5 @@
-// One call of `chargeOnce`: an attempt, after one look-up if the cluster asks for it. The cluster
-// decides what an answer proves: see docs/internals/own-payments.md.
+// One call of `chargeOnce`: the look-ups that the cluster asks for, and at most one attempt. The
+// cluster decides what an answer proves: see docs/internals/look-ups.md.
 "use strict";
 
 const { Attempt } = require("./attempt.js");
@@ -12,41 +12,74 @@ const { resultOf } = require("./responses.js");
 /** @import { Charge } from "./client.js" */
 /** @import { State } from "./wire.js" */
 
+// After so many, the call returns its refusal, and the next call goes on.
+const LOOK_UPS_MAX = 32;
+const OPEN_REASONS = ["outcome_unknown", "pending"];
+
 /**
  * @param {Charge} charge
  * @returns {Promise<api.ChargeResult>}
  */
 async function chargeOnce(charge) {
-  let { outcome, state } = await attempt(charge);
-  const answered = state.look_up_ticket && (await lookUp(charge, state));
-  if (answered) {
-    state = answered;
-    const isFree = state.reason === "not_before" && state.wait_ms === 0;
-    // Under the caller's own lease, the state is `held`, and only Begin can say more.
-    if (isFree || (charge.lease && state.reason === "held")) {
-      ({ outcome, state } = await attempt(charge));
+  /** @type {Set<string | undefined>} */
+  const openKeysAsked = new Set();
+  for (let lookUps = 0; ; lookUps += 1) {
+    const { granted, sentAt, refusal } = await begin(charge);
+    if (granted) {
+      const { outcome, state } = await new Attempt(charge, granted, sentAt).run();
+      const isEnding = charge.running.isStopped || charge.signal?.aborted;
+      const mayCheck = state.look_up_ticket && !isEnding;
+      return resultOf(outcome, mayCheck ? await checkPayment(charge, state) : state);
     }
+    if (!refusal.look_up_ticket || lookUps >= LOOK_UPS_MAX) return resultOf(undefined, refusal);
+    if (OPEN_REASONS.includes(refusal.reason)) {
+      // Under the caller's own lease, Begin also follows an answer that has left the attempt open.
+      if (openKeysAsked.has(refusal.key)) return resultOf(undefined, refusal);
+      openKeysAsked.add(refusal.key);
+    } else if (refusal.reason !== "not_before") {
+      return resultOf(undefined, await checkPayment(charge, refusal));
+    }
+    const pendingId = refusal.reason === "pending" ? refusal.payment_id : undefined;
+    const state = await lookUp(charge, refusal, pendingId);
+    if (!state || !mayBeFree(charge, state)) return resultOf(undefined, state ?? refusal);
   }
-  return resultOf(outcome, state);
 }
 
 /**
+ * Under the caller's own lease, the state is `held`, and only Begin can say more.
  * @param {Charge} charge
- * @returns {Promise<{ outcome?: api.Outcome, state: State }>}
+ * @param {State} state
  */
-async function attempt(charge) {
-  const { granted, sentAt, refusal } = await begin(charge);
-  return granted ? new Attempt(charge, granted, sentAt).run() : { state: refusal };
+function mayBeFree(charge, { reason, wait_ms }) {
+  return (reason === "not_before" && !wait_ms) || (reason === "held" && charge.lease !== undefined);
+}
+
+/**
+ * Looks up a payment that the cluster knows, and returns the invoice's state. The look-up does not
+ * get the payment's id, because it is to prove its search. Only an abort makes this reject.
+ * @param {Charge} charge
+ * @param {State} asked
+ */
+async function checkPayment(charge, asked) {
+  try {
+    return (await lookUp(charge, asked, undefined)) ?? asked;
+  } catch (error) {
+    charge.signal?.throwIfAborted();
+    // Only the type's name, because an error's text can contain a secret.
+    charge.warn(`the check of attempt ${asked.key} has failed with ${typeName(error)}`);
+    return asked;
+  }
 }
 
 /**
  * Returns the invoice's new state, or `undefined` if the application has given no answer.
  * @param {Charge} charge
  * @param {State} asked
+ * @param {string | undefined} pendingId
  */
-async function lookUp(charge, asked) {
+async function lookUp(charge, asked, pendingId) {
   const { nodes, signal, warn } = charge;
-  const found = await charge.lookUp?.(question(asked, charge.sendsReference));
+  const found = await charge.lookUp?.(question(charge, asked, pendingId));
   const answer = answerFields(found, charge.amountMinor ?? charge.totalMinor, warn);
   if (!answer) {
     warn(`the look-up of attempt ${asked.key} has returned no answer, but ${typeName(found)}`);
@@ -60,16 +93,24 @@ async function lookUp(charge, asked) {
 /**
  * Has only the name that `send` gives the provider. A search for the other one would find no
  * payment, and the customer would pay again. So would a search for a misspelt field's `undefined`.
+ * @param {Charge} charge
  * @param {State} asked
- * @param {boolean} [sendsReference]
+ * @param {string | undefined} paymentId
  */
-function question(asked, sendsReference) {
+function question({ invoiceId, customerId, currency, sendsReference }, asked, paymentId) {
   const name = sendsReference ? "reference" : "key";
   const setting = `${sendsReference ? "with" : "without"} sendsReference`;
   // `await`, `JSON.stringify` and test libraries probe any object for these.
   const probes = /^(then|toJSON|asymmetricMatch|nodeType|tagName|[$@_].*)$/;
   return new Proxy(
-    { [name]: asked[name], paymentId: asked.payment_id },
+    {
+      [name]: asked[name],
+      invoiceId,
+      customerId: asked.customer_id || customerId,
+      currency: asked.currency || currency,
+      isOpen: OPEN_REASONS.includes(asked.reason),
+      paymentId,
+    },
     {
       get(fields, field) {
         if (typeof field === "symbol" || field in fields || probes.test(field))

@@ -86,7 +86,7 @@ function checkLogger(name, value) {
 function refuseOtherRuntimes() {
   const runtime = ["Deno", "Bun"].find((name) => name.toLowerCase() in process.versions);
   if (runtime === undefined) return;
-  const why = "it cannot tell whether send has ended, and fetch may send a charge twice";
+  const why = "fetch may send a charge twice";
   throw new BillingdError(`this client needs Node: on the runtime ${runtime}, ${why}`);
 }
 

@@ -33,6 +33,11 @@ function NotSent(detail, options) {
   return { ...fields(options), kind: "not_sent", detail };
 }
 
+/** @type {typeof api.NoAnswer} */
+function NoAnswer(detail) {
+  return { kind: "no_answer", detail };
+}
+
 /** @type {typeof api.Unknown} */
 function Unknown(detail) {
   return { kind: "unknown", detail };
@@ -63,10 +68,17 @@ function Reversed(paymentId, reversedId) {
   return { kind: "reversed", paymentId, reversedId };
 }
 
+/** @type {typeof api.Found} */
+function Found(status, options) {
+  return { ...fields(options), kind: "found", status };
+}
+
 module.exports = {
   Charged,
   Declined,
   Failed,
+  Found,
+  NoAnswer,
   NoPayment,
   NotSent,
   Pending,

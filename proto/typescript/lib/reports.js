@@ -13,14 +13,16 @@ const id = check.providersId;
 const text = check.optional(check.shortText);
 const wait = check.optional(check.waitMs);
 const purpose = check.optional(check.refundPurpose);
+const currency = check.optional(check.text);
 const retry = { retryInMs: wait, never: check.optional(check.flag) };
 
 /** The fields of each kind. */
 const FIELDS = {
-  charged: { paymentId: check.optional(id), amountMinor: check.optional(check.amount) },
-  pending: { paymentId: id, expectedInMs: wait },
+  charged: { paymentId: check.optional(id), amountMinor: check.optional(check.amount), currency },
+  pending: { paymentId: id, expectedInMs: wait, currency },
   declined: { code: text, ...retry },
   not_sent: { detail: text, retryInMs: wait },
+  no_answer: { detail: text },
   unknown: { detail: text },
   failed: { paymentId: id, code: text, ...retry },
   no_payment: {},
@@ -28,6 +30,9 @@ const FIELDS = {
   refunded: { paymentId: id, refundId: id, amountMinor: check.amount, purpose },
   reversed: { paymentId: id, reversedId: id },
 };
+
+/** @type {api.PaymentEvent["kind"][]} */
+const NEWS_KINDS = ["charged", "pending", "failed", "returned", "refunded", "reversed"];
 
 /** @type {Record<string, string>} */
 const WIRE_NAMES = {
@@ -50,7 +55,7 @@ function renamed(fields) {
  * @template {keyof typeof FIELDS} K
  * @param {unknown} value
  * @param {K[]} kinds
- * @returns {value is Extract<api.Outcome | api.LookUpAnswer | api.PaymentEvent, { kind: K }>}
+ * @returns {value is Extract<api.Outcome | api.NoPayment | api.PaymentEvent, { kind: K }>}
  */
 function hasKind(value, ...kinds) {
   return kinds.includes(Object(value).kind);
@@ -58,7 +63,10 @@ function hasKind(value, ...kinds) {
 
 /** @param {unknown} value */
 function isOutcome(value) {
-  return hasKind(value, "charged", "pending", "declined", "failed", "not_sent", "unknown");
+  return (
+    hasKind(value, "charged", "pending", "failed") ||
+    hasKind(value, "declined", "not_sent", "no_answer", "unknown")
+  );
 }
 
 /**
@@ -109,10 +117,15 @@ function reportOf(outcome, askedMinor, warn) {
  * @param {Warn} warn
  */
 function answerFields(found, askedMinor, warn) {
+  if (Array.isArray(found)) {
+    const all = [...found]; // `every` would skip the holes of a sparse array.
+    if (!all.every(isFound)) return undefined;
+    return { answer: "all", found: all.map((one) => foundFields(one, warn)) };
+  }
   if (hasKind(found, "failed", "returned", "refunded", "no_payment")) {
     const { kind, ...fields } = found;
     const answer = renamed(check.options(fields, FIELDS[kind]));
-    delete answer.purpose; // Only news has one.
+    delete answer.purpose; // Only news and a list have one.
     return { answer: kind, ...answer };
   }
   if (hasKind(found, "charged", "pending")) {
@@ -123,11 +136,38 @@ function answerFields(found, askedMinor, warn) {
 }
 
 /**
+ * @param {unknown} value
+ * @returns {value is api.Found}
+ */
+function isFound(value) {
+  const { kind, status } = Object(value);
+  return kind === "found" && hasKind(status, ...NEWS_KINDS);
+}
+
+/**
+ * Throws for a wrong field, because a list that lacks a payment would permit a second one.
+ * @param {api.Found} found
+ * @param {Warn} warn
+ */
+function foundFields({ kind, status, ...given }, warn) {
+  const { reference, at, customerId } = check.options(given, {
+    // `undefined` is refused, because it may come from a misspelt field of the provider's.
+    reference: (name, value) => {
+      if (value === null || typeof value === "string") return value ?? undefined;
+      throw check.wrongType(name, "a string, or null if the payment has none", value);
+    },
+    at: dateCheck(status, warn),
+    customerId: check.optional(check.id),
+  });
+  return { reference, at_unix_ms: at, customer_id: customerId, ...newsFields(status) };
+}
+
+/**
  * Throws for a wrong field, so that the provider repeats its webhook.
  * @param {unknown} news
  */
 function newsFields(news) {
-  if (!hasKind(news, "charged", "pending", "failed", "returned", "refunded", "reversed")) {
+  if (!hasKind(news, ...NEWS_KINDS)) {
     throw check.wrongType("news", "Charged, Pending, Failed, Returned, Refunded or Reversed", news);
   }
   const { kind, ...fields } = news;

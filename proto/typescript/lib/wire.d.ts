@@ -13,11 +13,16 @@ export interface State {
   due_minor?: number;
   total_minor?: number;
   look_up_ticket?: string;
+  customer_id?: string;
+  currency?: string;
   call_again_in_ms?: number;
   needs_person?: boolean;
 }
 
 export interface Permission {
+  invoice_id: string;
+  customer_id: string;
+  currency: string;
   key: string;
   reference: string;
   token: string;

@@ -40,30 +40,42 @@ export async function install(source) {
 }
 
 /**
- * Runs the README's example in one process for inv-60, and then twice for inv-61. Returns what it
- * has printed, and each request for a charge that the provider has got.
+ * Runs the README's example in one process for inv-60, twice for inv-61, and for an invoice that is
+ * paid at the checkout. Returns what it has printed, and each request for a charge.
  * @param {string} cwd
  * @param {[string, ...string[]]} runtime
  * @param {boolean} losesReply Libraries resend only on a reused connection, so the provider takes
- *   the money for inv-61 on the connection of inv-60, and then closes it.
+ *   the money for inv-61 on such a connection, and then closes it.
  */
 export async function readmeCharges(cwd, [program, ...flags], losesReply) {
   /** @type {{ invoice_id: string, reference: string, amount_minor: number }[]} */
   const books = [];
   /** @type {Set<unknown>} */
   const connections = new Set();
+  const checkout = {
+    id: "pay_web",
+    status: "succeeded",
+    invoice_id: "web&1",
+    customer_id: "cus_42",
+    amount_minor: 4900,
+    currency: "EUR",
+  };
   const provider = await serve(async (request, response) => {
-    if (request.method === "GET") {
-      const payments = books.filter(({ reference }) => request.url?.endsWith(`=${reference}`));
-      // Other payments that come first must not hide the success.
-      const failure = { id: "pay_failed", status: "failed", code: "no_funds" };
-      const running = payments.map(() => ({ id: "pay_running", status: "pending" }));
-      return response.end(JSON.stringify({ payments: [failure, ...running, ...payments] }));
-    }
-    const payment = { ...Object(await json(request)), status: "succeeded" };
-    books.push({ ...payment, id: `pay_${books.length}` });
+    const isReused = connections.has(request.socket);
     connections.add(request.socket);
-    if (losesReply && books.length === 2) return response.destroy();
+    if (request.method === "GET") {
+      const id = new URL(`http://provider${request.url}`).searchParams.get("invoice_id");
+      const payments = [checkout, ...books].filter(({ invoice_id }) => invoice_id === id);
+      // A failure that comes first must not hide the success.
+      const failure = { id: `failed_${id}`, status: "failed", code: "no_funds" };
+      return response.end(JSON.stringify({ payments: [failure, ...payments] }));
+    }
+    const payment = { ...Object(await json(request)), status: "succeeded", updated_at: new Date() };
+    books.push({ ...payment, id: `pay_${books.length}` });
+    if (losesReply && books.length === 2) {
+      assert(isReused, "a fresh connection");
+      return response.destroy();
+    }
     return response.end(JSON.stringify(books.at(-1)));
   });
   const example = exampleIn("README.md");
@@ -71,6 +83,7 @@ export async function readmeCharges(cwd, [program, ...flags], losesReply) {
     "1.mjs": example.replace("inv-61", "inv-60"),
     "2.mjs": example,
     "3.mjs": example,
+    "4.mjs": example.replace("inv-61", checkout.invoice_id),
   };
   for (const [name, code] of Object.entries(files)) writeFileSync(join(cwd, name), code);
   const imports = Object.keys(files).map((name) => `await import("./${name}");`);
@@ -90,7 +103,6 @@ export async function readmeCharges(cwd, [program, ...flags], losesReply) {
     (exit) => exit,
   );
   await node.close();
-  if (losesReply && books.length === 2) assert.equal(connections.size, 1, "a fresh connection");
   const charges = books.map((payment) => `${payment.invoice_id}: ${payment.amount_minor}`);
   return { stdout, stderr, charges };
 }

@@ -164,18 +164,25 @@ test("a look-up with a wrong name or a wrong answer changes nothing", async () =
     /search for its key/,
   );
   await assert.rejects(
-    ask((attempt) => Object(attempt).invoiceId),
-    /has no invoiceId/,
+    ask((attempt) => Object(attempt).invoice_id),
+    /has no invoice_id/,
   );
   await assert.rejects(
     ask(() => Failed(wrong(undefined), "search failed")),
     TypeError,
   );
-  for (const found of [undefined, null, [], Declined("x"), Charged("p3", { amountMinor: 0.5 })]) {
+  for (const found of [undefined, null, {}, Declined("x"), Charged("p3", { amountMinor: 0.5 })]) {
     assert.equal((await ask(() => found)).state.reason, "pending");
   }
   const result = await ask((attempt) => {
-    assert.deepEqual(JSON.parse(JSON.stringify(attempt)), { key: state.key, paymentId: "p3" });
+    assert.deepEqual(JSON.parse(JSON.stringify(attempt)), {
+      key: state.key,
+      invoiceId: "debit",
+      customerId: "cus_42",
+      currency: "EUR",
+      isOpen: true,
+      paymentId: "p3",
+    });
     return Charged(attempt.paymentId);
   });
   assert(result.isPaid);

@@ -46,7 +46,7 @@ for (const [name, loseReply] of Object.entries(FAULTS)) {
     const connections = [];
     const provider = createSecureServer({ cert, key }, async (request, response) => {
       if (request.method === "GET") {
-        const payments = books.filter(({ reference }) => request.url.endsWith(`=${reference}`));
+        const payments = books.filter(({ invoice_id }) => request.url.endsWith(`=${invoice_id}`));
         return response.end(JSON.stringify({ payments }));
       }
       const charge = Object(await json(request));
@@ -73,7 +73,7 @@ for (const [name, loseReply] of Object.entries(FAULTS)) {
 
     const charged = books.map((payment) => payment.invoice_id);
     assert.deepEqual(charged, ["inv-60", "inv-61"]);
-    assert.match(stderr, /fetch failed/);
+    assert.equal(stderr, "");
     assert.equal(stdout, "true paid\n".repeat(2));
   });
 }

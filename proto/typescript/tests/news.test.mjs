@@ -4,7 +4,16 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
-import { Charged, Failed, Pending, Refunded, Returned, Reversed } from "billingd";
+import {
+  Charged,
+  Failed,
+  NoAnswer,
+  NoPayment,
+  Pending,
+  Refunded,
+  Returned,
+  Reversed,
+} from "billingd";
 import { startNode } from "billingd/testing";
 import { billingctl, connect, DEBT, until, wrong } from "./support.mjs";
 
@@ -37,15 +46,14 @@ class Story {
    * @param {number} takenMinor
    */
   async loseReply(takenMinor) {
-    const lost = new Error("lost");
     const send = () => {
       this.heldMinor += takenMinor;
       this.requests += 1;
-      throw lost;
+      return NoAnswer("lost");
     };
     const options = { send, sendWindowMs: 1000, inFlightMs: 1000 };
     // A busy machine can use up the send window, so that nothing is sent.
-    await until(async () => (await this.charge(options).catch((error) => error)) === lost);
+    await until(async () => (await this.charge(options)).outcome?.kind === "no_answer");
   }
 
   /**
@@ -159,7 +167,7 @@ test("a wrong purpose is refused before the call", async () => {
   }
 });
 
-test("the purpose in a look-up's answer is ignored", async () => {
+test("the purpose in a look-up's single status is ignored", async () => {
   const story = new Story();
   await story.loseReply(TOTAL - 900);
   const lookUp = () =>
@@ -233,6 +241,9 @@ test("a look-up's return or refund counts", async () => {
 });
 
 test("a look-up's never sends no further request to the stolen card", async () => {
+  const proof = new Story();
+  const finds = () => (proof.requests ? Charged(proof.paymentId) : NoPayment());
+  await proof.charge({ lookUp: finds, inFlightMs: 1000 });
   const story = new Story();
   await story.loseReply(0);
   const lookUp = () => Failed(story.paymentId, "stolen_card", { never: true });

@@ -36,8 +36,8 @@ for (const source of ["folder", "packed file"]) {
     await t.test("charges once with the README's example", async () => {
       const losesReply = source === "folder";
       const { stdout, stderr, charges } = await readmeCharges(cwd, [process.execPath], losesReply);
-      assert.equal(stdout, "true paid\n".repeat(3));
-      assert.equal(/fetch failed/.test(stderr), losesReply);
+      assert.equal(stdout, "true paid\n".repeat(4));
+      assert.equal(stderr, "");
       assert.deepEqual(charges, ["inv-60: 4900", "inv-61: 4900"]);
     });
 

@@ -23,6 +23,14 @@ await client.reportPayment(1, event);
 // @ts-expect-error: A reversal is no answer.
 await client.chargeOnce(1, { ...invoice, send: statusOf, lookUp: () => reversed });
 
+// A list takes each event, and needs its reference.
+const found = billingd.Found(reversed, { reference: null });
+await client.chargeOnce(1, { ...invoice, send: statusOf, lookUp: async () => [found] });
+// @ts-expect-error: The reference is missing.
+billingd.Found(event, {});
+// @ts-expect-error: A list has only `Found`.
+await client.chargeOnce(1, { ...invoice, send: statusOf, lookUp: () => [statusOf(1)] });
+
 // A refund has one of two purposes, or none.
 const back = { refundId: "re_1", amountMinor: 900 };
 await client.reportPayment(1, billingd.Refunded("pay_1", back));

@@ -9,6 +9,9 @@ const client = new billingd.Client(env.BILLINGD_URLS, { ledger: env.BILLINGD_LED
 const SOON = { retryInMs: 1000 };
 let cancellation = new AbortController();
 
+/** The HTTP library has failed, or the provider has answered with a status 5xx. */
+class RequestEnded extends Error {}
+
 async function callProvider(path, request = {}) {
   const stop = new AbortController();
   const timer = setTimeout(() => stop.abort(), Number(env.PROVIDER_TIMEOUT_MS));
@@ -16,19 +19,23 @@ async function callProvider(path, request = {}) {
   const { signal } = cancellation;
   signal.addEventListener("abort", cancel);
   try {
-    const response = await fetch(env.PROVIDER_URL + path, { ...request, signal: stop.signal });
-    if (![200, 402].includes(response.status)) throw new Error(`status ${response.status}`);
-    return { isDeclined: response.status === 402, body: await response.json() };
+    const url = env.PROVIDER_URL + path;
+    const { status, text } = await fetch(url, { ...request, signal: stop.signal })
+      .then(async (response) => ({ status: response.status, text: await response.text() }))
+      .catch((error) => Promise.reject(new RequestEnded(error.name)));
+    if (status >= 500) throw new RequestEnded(`status ${status}`);
+    if (![200, 402].includes(status)) throw new Error(`status ${status}`);
+    return { isDeclined: status === 402, body: JSON.parse(text) };
   } finally {
     clearTimeout(timer);
     signal.removeEventListener("abort", cancel);
   }
 }
 
-function statusOf({ status, id, amountMinor }) {
+function statusOf({ status, id, amountMinor, currency }) {
   return {
-    succeeded: billingd.Charged(id, { amountMinor }),
-    pending: billingd.Pending(id),
+    succeeded: billingd.Charged(id, { amountMinor, currency }),
+    pending: billingd.Pending(id, { currency }),
     failed: billingd.Failed(id, "no_funds", SOON),
     returned: billingd.Returned(id, { returnId: `back_${id}`, amountMinor }),
     refunded: billingd.Refunded(id, { refundId: `back_${id}`, amountMinor }),
@@ -49,20 +56,27 @@ async function chargeOnce(invoiceId, totalMinor, version) {
     keysHonouredMs: Number(env.KEYS_HONOURED_MS) || undefined,
     signal: cancellation.signal,
     async send({ amountMinor, reference }) {
-      const { isDeclined, body } = await callProvider("/charges", {
-        method: "POST",
-        headers: { "content-type": "application/json" },
-        body: JSON.stringify({ invoice_id: invoiceId, amount_minor: amountMinor, reference }),
-      });
-      if (!isDeclined) return statusOf(body);
-      if (body.payment_id) return billingd.Failed(body.payment_id, body.code, SOON);
-      return billingd.Declined(body.code, SOON);
+      try {
+        const { isDeclined, body } = await callProvider("/charges", {
+          method: "POST",
+          headers: { "content-type": "application/json" },
+          body: JSON.stringify({ invoice_id: invoiceId, amount_minor: amountMinor, reference }),
+        });
+        if (!isDeclined) return statusOf(body);
+        if (body.payment_id) return billingd.Failed(body.payment_id, body.code, SOON);
+        return billingd.Declined(body.code, SOON);
+      } catch (error) {
+        if (error instanceof RequestEnded) return billingd.NoAnswer(error.message);
+        throw error;
+      }
     },
-    async lookUp({ reference }) {
-      const { body } = await callProvider(`/payments?reference=${reference}`);
-      const first = (status) => body.payments.find((payment) => payment.status === status);
-      const payment = first("succeeded") ?? first("pending") ?? body.payments[0];
-      return payment ? statusOf(payment) : billingd.NoPayment();
+    async lookUp(asked) {
+      const { body } = await callProvider(`/payments?invoice_id=${asked.invoiceId}`);
+      return body.payments.map((payment) => {
+        const status = statusOf({ ...payment, amountMinor: payment.amount_minor });
+        const { reference, customer_id: customerId } = payment;
+        return billingd.Found(status, { reference, customerId });
+      });
     },
   });
   return result.state.reason;
