@@ -1,21 +1,36 @@
+import billingd.AllFound;
 import billingd.ChargeRequest;
 import billingd.ChargeResponse;
 import billingd.Charged;
 import billingd.Client;
 import billingd.Declined;
+import billingd.Failed;
+import billingd.Found;
+import billingd.LookUp;
+import billingd.NoAnswer;
+import billingd.NotSent;
+import billingd.PaymentStatus;
+import billingd.Pending;
+import billingd.Permission;
 import billingd.SendOutcome;
+import com.google.gson.FieldNamingPolicy;
+import com.google.gson.Gson;
+import com.google.gson.GsonBuilder;
 import com.google.gson.JsonObject;
-import com.google.gson.JsonParser;
 import java.io.IOException;
 import java.net.URI;
+import java.net.URLEncoder;
 import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
 import java.net.http.HttpRequest.BodyPublishers;
 import java.net.http.HttpResponse;
 import java.net.http.HttpResponse.BodyHandlers;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.time.Instant;
+import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
@@ -31,13 +46,12 @@ import java.util.concurrent.TimeoutException;
  * <p>Set BILLINGD_URLS, BILLINGD_LEDGER and PROVIDER_URL, put the jars of billingd and Gson on the
  * CLASSPATH, and run {@code java MonthlyRun.java invoices/*}. These files stand for your database.
  * Each has an invoice's id as its name, and a line such as {@code cus_42,4900,EUR,1}.
- *
- * <p>This provider has no search, so billingd asks a person after each network error. If yours has
- * one, send the permission's reference, and add a look-up as the README does.
  */
 public final class MonthlyRun {
     private static final int THREADS = 16;
     private static final Duration WAIT_AFTER_ERROR = Duration.ofSeconds(5);
+    /** The longest time until the provider's search shows a payment. */
+    private static final Duration IN_FLIGHT = Duration.ofHours(36);
 
     /** The version rises with each change, such as a late fee or a corrected customer. */
     record Invoice(String id, String customerId, long totalMinor, String currency, long version) {
@@ -51,17 +65,11 @@ public final class MonthlyRun {
         }
     }
 
-    interface PaymentProvider {
-        /** Returns true if the customer was charged, and false if the balance was too low. */
-        boolean charge(Invoice invoice)
-                throws NetworkException, CustomerNotFoundException, CurrencyMismatchException;
-    }
-
     private final ScheduledExecutorService timer = Executors.newScheduledThreadPool(THREADS);
     private final Client client;
-    private final PaymentProvider provider;
+    private final Provider provider;
 
-    private MonthlyRun(Client client, PaymentProvider provider) {
+    private MonthlyRun(Client client, Provider provider) {
         this.client = client;
         this.provider = provider;
     }
@@ -72,7 +80,7 @@ public final class MonthlyRun {
             System.err.println("usage: PROVIDER_URL=... java MonthlyRun.java invoices/*");
             System.exit(2);
         }
-        PaymentProvider provider = new HttpProvider(URI.create(providerUrl + "/charges"));
+        Provider provider = new Provider(providerUrl);
         try (Client client = Client.builder(System.getenv("BILLINGD_URLS"))
                 .ledger(System.getenv("BILLINGD_LEDGER"))
                 .provider("acme") // billingd pauses charges while this provider is down.
@@ -114,9 +122,10 @@ public final class MonthlyRun {
                 .currency(invoice.currency())
                 .customerId(invoice.customerId())
                 .version(invoice.version())
+                .sendsReference(true)
+                .lookUp(IN_FLIGHT, provider::lookUp)
                 .build();
-        // billingd permits this only while the whole total is due.
-        ChargeResponse response = client.charge(request, permission -> send(invoice));
+        ChargeResponse response = client.charge(request, provider::send);
         if (response.isPaid()) {
             System.out.println(invoice.id() + " is paid"); // Mark it so in your database.
         }
@@ -126,88 +135,114 @@ public final class MonthlyRun {
         return response;
     }
 
-    /**
-     * A network error passes, because the customer may have been charged. After a final decline,
-     * correct the invoice, raise its version, and call {@code retryOwnInvoice}.
-     */
-    private SendOutcome send(Invoice invoice) throws NetworkException {
-        try {
-            if (provider.charge(invoice)) {
-                return new Charged();
-            }
-            return new Declined("insufficient_funds", Duration.ofDays(1));
-        } catch (CustomerNotFoundException error) {
-            return Declined.never("customer_not_found");
-        } catch (CurrencyMismatchException error) {
-            return Declined.never("currency_mismatch");
+    /** A payment or a refusal, as the provider sends it. */
+    record Payment(
+            String id,
+            String status,
+            String code,
+            String reference,
+            String customerId,
+            Long amountMinor,
+            String currency,
+            String updatedAt) {
+        PaymentStatus toStatus() {
+            return switch (status) {
+                case "succeeded" -> new Charged(id, amountMinor, currency);
+                case "pending" -> new Pending(id, null, currency);
+                case "failed" -> new Failed(id, code);
+                default -> throw new IllegalStateException("an unexpected status: " + status);
+            };
+        }
+
+        Found toFound() {
+            Instant at = updatedAt == null ? null : Instant.parse(updatedAt);
+            return new Found(toStatus(), reference, at, customerId);
         }
     }
 
-    static final class HttpProvider implements PaymentProvider {
-        private static final long TIMEOUT_S = 20;
+    record Search(List<Payment> payments) {}
+
+    static final class Provider {
+        private static final Duration TIMEOUT = Duration.ofSeconds(20);
+        private static final Gson JSON = new GsonBuilder()
+                .setFieldNamingPolicy(FieldNamingPolicy.LOWER_CASE_WITH_UNDERSCORES)
+                .create();
 
         /** This client follows no redirect, and sends a POST once. */
         private final HttpClient http =
                 HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
 
-        private final HttpRequest.Builder charges;
+        private final String url;
 
-        HttpProvider(URI url) {
-            charges = HttpRequest.newBuilder(url).header("Content-Type", "application/json");
+        Provider(String url) {
+            this.url = url;
         }
 
-        @Override
-        public boolean charge(Invoice invoice)
-                throws NetworkException, CustomerNotFoundException, CurrencyMismatchException {
+        /** Sends one request. Any exception that passes means that it may still leave. */
+        SendOutcome send(Permission permission) throws Exception {
             JsonObject charge = new JsonObject();
-            charge.addProperty("invoice_id", invoice.id());
-            charge.addProperty("customer_id", invoice.customerId());
-            charge.addProperty("amount_minor", invoice.totalMinor());
-            charge.addProperty("currency", invoice.currency());
-            HttpResponse<String> response = post(charge.toString());
-            // The HTTP status alone proves nothing, because a proxy may have made it.
-            JsonObject reply = JsonParser.parseString(response.body()).getAsJsonObject();
-            String status = reply.has("status") ? reply.get("status").getAsString() : "";
-            return switch (response.statusCode() + " " + status) {
-                case "200 succeeded" -> true;
-                case "402 insufficient_funds" -> false;
-                case "404 customer_not_found" -> throw new CustomerNotFoundException();
-                case "422 currency_mismatch" -> throw new CurrencyMismatchException();
-                default -> throw new NetworkException(
-                        new IOException("an unexpected reply, status " + response.statusCode()));
+            charge.addProperty("invoice_id", permission.invoiceId());
+            charge.addProperty("customer_id", permission.customerId());
+            charge.addProperty("amount_minor", permission.amountMinor());
+            charge.addProperty("currency", permission.currency());
+            charge.addProperty("reference", permission.reference());
+            try {
+                var body = BodyPublishers.ofString(charge.toString());
+                return outcomeOf(call(request("/charges").POST(body)));
+            } catch (ExecutionException failed) {
+                // HttpClient has ended this very request, which may have charged.
+                return new NoAnswer(failed.getCause().getClass().getName());
+            }
+        }
+
+        /** After a final decline, correct the invoice, and call {@code retryOwnInvoice}. */
+        private static SendOutcome outcomeOf(HttpResponse<String> response) throws IOException {
+            int status = response.statusCode();
+            if (status >= 500) {
+                return new NoAnswer("status " + status);
+            }
+            if (status == 429) {
+                return new NotSent("rate limit"); // This provider documents that it is no charge.
+            }
+            Payment reply = JSON.fromJson(response.body(), Payment.class);
+            if (status == 200) {
+                return reply.toStatus();
+            }
+            // The HTTP status alone proves no decline, because a proxy may have made it.
+            return switch (status + " " + reply.status()) {
+                case "402 insufficient_funds" -> new Declined(reply.status(), Duration.ofDays(1));
+                case "404 customer_not_found", "422 currency_mismatch" ->
+                        Declined.never(reply.status());
+                default -> throw new IOException("an unexpected reply, status " + status);
             };
         }
 
+        /** Searches for the invoice's exact id. Read all pages, if your provider has them. */
+        AllFound lookUp(LookUp asked) throws Exception {
+            String id = URLEncoder.encode(asked.invoiceId(), StandardCharsets.UTF_8);
+            HttpResponse<String> response = call(request("/payments?invoice_id=" + id));
+            if (response.statusCode() != 200) {
+                throw new IOException("the search has failed with status " + response.statusCode());
+            }
+            List<Payment> payments = JSON.fromJson(response.body(), Search.class).payments();
+            return new AllFound(payments.stream().map(Payment::toFound).toList());
+        }
+
+        private HttpRequest.Builder request(String path) {
+            return HttpRequest.newBuilder(URI.create(url + path))
+                    .header("Content-Type", "application/json")
+                    .timeout(TIMEOUT);
+        }
+
         /** Waits on a future, because the request's own time-out does not cover a stalled body. */
-        private HttpResponse<String> post(String body) throws NetworkException {
-            HttpRequest request = charges.copy().POST(BodyPublishers.ofString(body)).build();
-            var response = http.sendAsync(request, BodyHandlers.ofString());
+        private HttpResponse<String> call(HttpRequest.Builder request)
+                throws ExecutionException, InterruptedException, TimeoutException {
+            var response = http.sendAsync(request.build(), BodyHandlers.ofString());
             try {
-                return response.get(TIMEOUT_S, TimeUnit.SECONDS);
-            } catch (ExecutionException | TimeoutException error) {
-                throw new NetworkException(error);
-            } catch (InterruptedException interrupt) {
-                Thread.currentThread().interrupt();
-                throw new NetworkException(interrupt);
+                return response.get(2 * TIMEOUT.toSeconds(), TimeUnit.SECONDS);
             } finally {
                 response.cancel(true);
             }
         }
-    }
-
-    static final class NetworkException extends Exception {
-        private static final long serialVersionUID = 1;
-
-        NetworkException(Throwable cause) {
-            super(cause);
-        }
-    }
-
-    static final class CustomerNotFoundException extends Exception {
-        private static final long serialVersionUID = 1;
-    }
-
-    static final class CurrencyMismatchException extends Exception {
-        private static final long serialVersionUID = 1;
     }
 }

@@ -6,12 +6,18 @@
 // Each has an invoice's id as its name, and a line such as `cus_42,4900,EUR,1`.
 package shop
 
+import billingd.AllFound
 import billingd.ChargeRequest
 import billingd.ChargeResponse
 import billingd.Charged
 import billingd.Client
 import billingd.Declined
-import billingd.NoPayment
+import billingd.Failed
+import billingd.Found
+import billingd.NoAnswer
+import billingd.NotSent
+import billingd.PaymentStatus
+import billingd.Pending
 import billingd.Permission
 import billingd.SendOutcome
 import com.google.gson.JsonObject
@@ -28,11 +34,15 @@ import kotlinx.coroutines.withContext
 import java.io.File
 import java.io.IOException
 import java.net.URI
+import java.net.URLEncoder
 import java.net.http.HttpClient
 import java.net.http.HttpRequest
 import java.net.http.HttpRequest.BodyPublishers
+import java.net.http.HttpResponse
 import java.net.http.HttpResponse.BodyHandlers
 import java.time.Duration
+import java.time.Instant
+import java.util.concurrent.ExecutionException
 import java.util.concurrent.TimeUnit
 import kotlin.concurrent.thread
 import kotlin.jvm.optionals.getOrNull
@@ -49,16 +59,17 @@ data class Invoice(
     val currency: String,
     /** Rises with each change, such as a late fee or a corrected customer. */
     val version: Long,
-    /** Names one attempt. The provider keeps it with the payment. */
-    val reference: String? = null,
 )
 
 interface PaymentProvider {
-    /** True if the customer was charged, and false if the balance was too low. Otherwise throws. */
-    fun charge(invoice: Invoice): Boolean
+    /** Sends one request. Any exception means that it may still leave. */
+    fun charge(
+        permission: Permission,
+        waitAfterDecline: Duration,
+    ): SendOutcome
 
-    /** Whether a payment with this reference has succeeded. Throws if that is not decided yet. */
-    fun hasCharged(reference: String): Boolean
+    /** Returns all payments with exactly this invoice's id, or throws. */
+    fun payments(invoiceId: String): List<Found>
 }
 
 class MonthlyRun(
@@ -90,8 +101,8 @@ class MonthlyRun(
     }
 
     /**
-     * The whole call runs in one thread of Dispatchers.IO. So the client sees that [send] has
-     * ended, and a cancelled coroutine still finishes its charge and the report.
+     * The whole call blocks one thread of Dispatchers.IO, so a cancelled coroutine still finishes
+     * its charge and the report.
      */
     suspend fun charge(invoice: Invoice): ChargeResponse =
         withContext(Dispatchers.IO) {
@@ -103,26 +114,10 @@ class MonthlyRun(
                     .customerId(invoice.customerId)
                     .version(invoice.version)
                     .sendsReference(true)
-                    .lookUp { if (provider.hasCharged(it.reference())) Charged() else NoPayment() }
+                    .lookUp { AllFound(provider.payments(it.invoiceId())) }
                     .apply(settings)
                     .build()
-            client.charge(request) { permission -> send(invoice, permission) }
-        }
-
-    /**
-     * A plain blocking function, whose exceptions pass. With withContext, withTimeout or
-     * runCatching in here, the client could not tell that the request has ended, and each error of
-     * the provider would need a person.
-     */
-    private fun send(
-        invoice: Invoice,
-        permission: Permission,
-    ): SendOutcome =
-        // billingd permits this only while the whole total is due.
-        if (provider.charge(invoice.copy(reference = permission.reference()))) {
-            Charged()
-        } else {
-            Declined("insufficient_funds", waitAfterDecline)
+            client.charge(request) { permission -> provider.charge(permission, waitAfterDecline) }
         }
 }
 
@@ -133,41 +128,61 @@ class HttpProvider(
     /** This client follows no redirect, and sends a POST once. */
     private val http = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build()
 
-    override fun charge(invoice: Invoice): Boolean {
+    override fun charge(
+        permission: Permission,
+        waitAfterDecline: Duration,
+    ): SendOutcome {
         val charge = JsonObject()
-        charge.addProperty("invoice_id", invoice.id)
-        charge.addProperty("customer_id", invoice.customerId)
-        charge.addProperty("amount_minor", invoice.totalMinor)
-        charge.addProperty("currency", invoice.currency)
-        charge.addProperty("reference", invoice.reference)
-        val (status, reply) = call(request("/charges").POST(BodyPublishers.ofString("$charge")))
-        return when {
-            status == 200 -> hasSucceeded(statusOf(reply))
+        charge.addProperty("invoice_id", permission.invoiceId())
+        charge.addProperty("customer_id", permission.customerId())
+        charge.addProperty("amount_minor", permission.amountMinor())
+        charge.addProperty("currency", permission.currency())
+        charge.addProperty("reference", permission.reference())
+        val response =
+            try {
+                call(request("/charges").POST(BodyPublishers.ofString("$charge")))
+            } catch (failed: ExecutionException) {
+                // HttpClient has ended this very request, which may have charged.
+                return NoAnswer(failed.cause?.javaClass?.name)
+            }
+        val status = response.statusCode()
+        if (status >= 500) return NoAnswer("status $status")
+        // This provider documents that its rate limit charges nothing.
+        if (status == 429) return NotSent("rate limit")
+        val reply = JsonParser.parseString(response.body()).asJsonObject
+        if (status == 200) return statusOf(reply)
+        // The HTTP status alone proves no decline, because a proxy may have made it.
+        if (status == 402 && reply.text("code") == "no_funds") {
+            return Declined("insufficient_funds", waitAfterDecline)
+        }
+        throw IOException("an unexpected reply, status $status")
+    }
 
-            // The HTTP status alone proves nothing, because a proxy may have made it.
-            status == 402 && reply["code"]?.asString == "no_funds" -> false
-
-            else -> throw IOException("an unexpected reply, status $status")
+    override fun payments(invoiceId: String): List<Found> {
+        val id = URLEncoder.encode(invoiceId, Charsets.UTF_8)
+        val response = call(request("/payments?invoice_id=$id"))
+        val status = response.statusCode()
+        if (status != 200) throw IOException("the search has failed with status $status")
+        // Read all pages, if your provider has them.
+        val reply = JsonParser.parseString(response.body()).asJsonObject
+        return reply.getAsJsonArray("payments").map { it.asJsonObject }.map { payment ->
+            val at = payment.text("updated_at")?.let(Instant::parse)
+            Found(statusOf(payment), payment.text("reference"), at, payment.text("customer_id"))
         }
     }
 
-    override fun hasCharged(reference: String): Boolean {
-        val (status, reply) = call(request("/payments?reference=$reference"))
-        if (status != 200) throw IOException("the search has failed with status $status")
-        // Read all pages, if your provider has them. A success wins, and a running payment throws.
-        val statuses = reply.getAsJsonArray("payments").map { statusOf(it.asJsonObject) }
-        return "succeeded" in statuses || statuses.any(::hasSucceeded)
-    }
-
-    private fun statusOf(payment: JsonObject): String? = payment["status"]?.asString
-
-    /** Throws for a payment that is not decided, in the charge and in the search. */
-    private fun hasSucceeded(status: String?): Boolean =
-        when (status) {
-            "succeeded" -> true
-            "failed" -> false
+    private fun statusOf(payment: JsonObject): PaymentStatus {
+        val id = payment.text("id")
+        val currency = payment.text("currency")
+        return when (val status = payment.text("status")) {
+            "succeeded" -> Charged(id, payment.text("amount_minor")?.toLong(), currency)
+            "pending" -> Pending(id, null, currency)
+            "failed" -> Failed(id, payment.text("code"))
             else -> throw IOException("a payment has the unexpected status $status")
         }
+    }
+
+    private fun JsonObject.text(name: String) = get(name)?.takeUnless { it.isJsonNull }?.asString
 
     private fun request(path: String): HttpRequest.Builder =
         HttpRequest
@@ -176,11 +191,10 @@ class HttpProvider(
             .timeout(timeout)
 
     /** Also limits the wait for the future, because the request's time-out ends with the header. */
-    private fun call(request: HttpRequest.Builder): Pair<Int, JsonObject> {
+    private fun call(request: HttpRequest.Builder): HttpResponse<String> {
         val future = http.sendAsync(request.build(), BodyHandlers.ofString())
         try {
-            val response = future.get(2 * timeout.toMillis(), TimeUnit.MILLISECONDS)
-            return response.statusCode() to JsonParser.parseString(response.body()).asJsonObject
+            return future.get(2 * timeout.toMillis(), TimeUnit.MILLISECONDS)
         } finally {
             future.cancel(true)
         }

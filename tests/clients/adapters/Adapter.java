@@ -1,3 +1,4 @@
+import billingd.AllFound;
 import billingd.ChargeReason;
 import billingd.ChargeRequest;
 import billingd.ChargeState;
@@ -5,9 +6,10 @@ import billingd.Charged;
 import billingd.Client;
 import billingd.Declined;
 import billingd.Failed;
+import billingd.Found;
 import billingd.LookUp;
 import billingd.LookUpAnswer;
-import billingd.NoPayment;
+import billingd.NoAnswer;
 import billingd.PaymentEvent;
 import billingd.PaymentStatus;
 import billingd.Pending;
@@ -24,6 +26,7 @@ import java.net.URI;
 import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
 import java.net.http.HttpRequest.BodyPublishers;
+import java.net.http.HttpResponse;
 import java.net.http.HttpResponse.BodyHandlers;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
@@ -119,15 +122,25 @@ final class Adapter {
         if (!setting("KEYS_HONOURED_MS").isZero()) {
             request.keysHonoured(setting("KEYS_HONOURED_MS"));
         }
-        return CLIENT.charge(request.build(), permission -> send(invoiceId, permission)).state();
+        return CLIENT.charge(request.build(), Adapter::send).state();
     }
 
-    private static SendOutcome send(String invoiceId, Permission permission) throws Exception {
+    private static SendOutcome send(Permission permission) throws Exception {
         var charge = new JsonObject();
-        charge.addProperty("invoice_id", invoiceId);
+        charge.addProperty("invoice_id", permission.invoiceId());
         charge.addProperty("amount_minor", permission.amountMinor());
         charge.addProperty("reference", permission.reference());
-        JsonObject reply = call(to("/charges").POST(BodyPublishers.ofString(charge.toString())));
+        var request = to("/charges").POST(BodyPublishers.ofString(charge.toString())).build();
+        HttpResponse<String> response;
+        try {
+            response = HTTP.send(request, BodyHandlers.ofString());
+        } catch (IOException error) {
+            return new NoAnswer(error.getClass().getName());
+        }
+        if (response.statusCode() >= 500) {
+            return new NoAnswer("status " + response.statusCode());
+        }
+        JsonObject reply = bodyOf(response);
         if (reply.has("code")) {
             String code = reply.get("code").getAsString();
             return reply.has("payment_id")
@@ -137,19 +150,28 @@ final class Adapter {
         return statusOf(reply);
     }
 
-    private static LookUpAnswer lookUp(LookUp attempt) throws Exception {
-        JsonObject reply = call(to("/payments?reference=" + attempt.reference()));
-        LookUpAnswer found = new NoPayment();
+    private static LookUpAnswer lookUp(LookUp asked) throws Exception {
+        var request = to("/payments?invoice_id=" + asked.invoiceId()).build();
+        JsonObject reply = bodyOf(HTTP.send(request, BodyHandlers.ofString()));
+        List<Found> all = new ArrayList<>();
         for (var payment : reply.getAsJsonArray("payments")) {
-            PaymentStatus status = statusOf(payment.getAsJsonObject());
-            if (status instanceof Charged) {
-                return status;
-            }
-            if (!(found instanceof Pending)) {
-                found = status;
-            }
+            all.add(found(payment.getAsJsonObject()));
         }
-        return found;
+        return new AllFound(all);
+    }
+
+    private static Found found(JsonObject payment) throws IOException {
+        String id = payment.get("id").getAsString();
+        long amountMinor = payment.get("amount_minor").getAsLong();
+        PaymentEvent event = switch (payment.get("status").getAsString()) {
+            case "succeeded" -> new Charged(id, amountMinor, payment.get("currency").getAsString());
+            case "returned" -> new Returned(id, "back_" + id, amountMinor);
+            case "refunded" -> new Refunded(id, "back_" + id, amountMinor);
+            default -> statusOf(payment);
+        };
+        var shown = payment.get("reference");
+        String reference = shown.isJsonNull() ? null : shown.getAsString();
+        return new Found(event, reference, null, payment.get("customer_id").getAsString());
     }
 
     private static PaymentStatus statusOf(JsonObject payment) throws IOException {
@@ -182,8 +204,7 @@ final class Adapter {
                 .timeout(setting("PROVIDER_TIMEOUT_MS"));
     }
 
-    private static JsonObject call(HttpRequest.Builder request) throws Exception {
-        var response = HTTP.send(request.build(), BodyHandlers.ofString());
+    private static JsonObject bodyOf(HttpResponse<String> response) throws IOException {
         if (response.statusCode() != 200 && response.statusCode() != 402) {
             throw new IOException("status " + response.statusCode());
         }

@@ -17,8 +17,6 @@ final class Attempt {
     private SendOutcome outcome = notStarted("the function has not started");
     /** The payment of a {@link Failed} that is reported as a decline, or null. */
     private String failedPaymentId;
-    /** Whether the function, or work that it has started, may still send. */
-    private boolean mayGoOn;
 
     Attempt(Nodes nodes, RunningCharges running, ChargeRequest request, Reply granted) {
         this.nodes = nodes;
@@ -30,7 +28,8 @@ final class Attempt {
         this.renewals = new Renewals(nodes, request.invoiceId(), granted);
     }
 
-    ChargeResponse run(ChargeFunction send) throws Exception {
+    /** Returns the response to the report. */
+    Json run(ChargeFunction send) throws Exception {
         try {
             renewals.scheduleNext();
             try {
@@ -47,7 +46,11 @@ final class Attempt {
             }
             throw failure;
         }
-        return new ChargeResponse(outcome, report());
+        return report();
+    }
+
+    SendOutcome outcome() {
+        return outcome;
     }
 
     private void sendIfAllowed(ChargeFunction send) throws Exception {
@@ -61,15 +64,13 @@ final class Attempt {
             outcome = notStarted("the permission came too late");
             return;
         }
-        mayGoOn = true;
         outcome = new Unknown("the function has returned no outcome");
         try {
             noteReturned(send.send(permission));
         } catch (Throwable failure) {
             // Only the class's name, because an exception's text can contain a secret.
             outcome = new Unknown("the function has thrown " + failure.getClass().getName());
-            Failures.keepInterrupt(failure);
-            mayGoOn = Failures.mayLeaveWork(failure) || Thread.currentThread().isInterrupted();
+            Threads.keepInterrupt(failure);
             throw failure;
         }
     }
@@ -83,13 +84,10 @@ final class Attempt {
             outcome = new Unknown("the function was interrupted");
             return;
         }
-        permission.end();
-        if (returned instanceof NotSent && permission.isInUse()) {
-            outcome = new Unknown("another thread has the permission, and may send");
+        if (returned instanceof NoAnswer noAnswer && hasSentWrongName()) {
+            outcome = new Unknown(noAnswer.detail());
             return;
         }
-        // A catch block that returns Unknown hides an interrupt or a future's time-out from us.
-        mayGoOn = returned instanceof Unknown;
         if (returned instanceof Failed failed) {
             outcome = new Declined(failed.code(), failed.retryIn(), failed.never());
             failedPaymentId = Wire.id(failed.paymentId());
@@ -108,10 +106,17 @@ final class Attempt {
         RunningCharges.Work work = running.addReport();
         try {
             request.endLease();
+            boolean hasSentWrongName = hasSentWrongName();
+            if (hasSentWrongName) {
+                Log.warn(
+                        "no look-up can find attempt %s: send the reference with"
+                                + " sendsReference(true), and the key without it",
+                        key);
+            }
             Json report = Wire.outcome(outcome)
                     .put("key", key)
                     .put("token", token)
-                    .put("function_ended", mayLookUpEndAttempt());
+                    .put("function_ended", !(outcome instanceof Unknown) && !hasSentWrongName);
             if (failedPaymentId != null) {
                 report.put("payment_id", failedPaymentId);
             }
@@ -141,19 +146,9 @@ final class Attempt {
                 () -> nodes.callDespiteDenials("charges/finish", report, timeout).body());
     }
 
-    /**
-     * Whether a later "no payment" may free the invoice without a person. Nothing of the function
-     * may still send, and the look-up must search for the name that the function has sent.
-     */
-    private boolean mayLookUpEndAttempt() {
-        if (permission.wasOnlyNameRead(request.sendsReference() ? "key" : "reference")) {
-            Log.warn(
-                    "no look-up can find attempt %s: send the reference with sendsReference(true),"
-                            + " and the key without it",
-                    key);
-            return false;
-        }
-        return !mayGoOn && (isPayment(outcome) || !permission.isInUse());
+    /** A look-up would then search for another name, so its "no payment" must end nothing. */
+    private boolean hasSentWrongName() {
+        return permission.wasOnlyNameRead(request.sendsReference() ? "key" : "reference");
     }
 
     private static boolean isPayment(SendOutcome outcome) {

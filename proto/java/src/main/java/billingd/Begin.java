@@ -14,12 +14,7 @@ final class Begin implements Nodes.Request {
     private static final Duration GIVE_BACK_FOR = Duration.ofSeconds(30);
 
     /** Has either the reply with a permission, or the body with the state that refuses one. */
-    record Answer(Reply granted, Json refusal) {
-        /** Empty unless the cluster asks for a look-up. */
-        String lookUpTicket() {
-            return refusal == null ? "" : refusal.object("state").text("look_up_ticket");
-        }
-    }
+    record Answer(Reply granted, Json refusal) {}
 
     private final Nodes nodes;
     private final RunningCharges running;

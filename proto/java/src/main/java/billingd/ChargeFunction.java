@@ -4,11 +4,9 @@ package billingd;
 @FunctionalInterface
 public interface ChargeFunction {
     /**
-     * Sends one request, with the HTTP library's retries and redirects off. Let that library's
-     * exceptions and interrupts pass: they mean an unknown outcome, and so does null.
-     *
-     * <p>When this method ends, no work that it has started may still send. If you stop waiting for
-     * such work, let the {@code TimeoutException} pass, or make it the cause of your own exception.
+     * Sends one request, with the HTTP library's retries and redirects off. Return {@link NoAnswer}
+     * for that library's own exceptions, and for a status 5xx. Let all other exceptions and
+     * interrupts pass: they mean that the request may still leave, and so does null.
      */
     SendOutcome send(Permission permission) throws Exception;
 }

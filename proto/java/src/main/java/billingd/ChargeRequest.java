@@ -159,8 +159,8 @@ public final class ChargeRequest {
         }
 
         /**
-         * Asks the provider about an earlier attempt that is pending or unknown, at most once in a
-         * call. If its answer frees the invoice, the same call goes on to send.
+         * Searches the provider for the invoice's payments: before each attempt, while one is open,
+         * and to check a new payment. While it fails, nothing is charged.
          *
          * @param inFlight the longest time from sending until the search shows a payment
          */

@@ -56,7 +56,7 @@ public final class Client implements AutoCloseable {
      *
      * @throws NotReported if no node has confirmed the outcome
      * @throws Exception whatever {@code send} or the look-up has thrown, unchanged. For {@code
-     *     send}, the client has reported an unknown outcome
+     *     send}, the client has reported an unknown outcome. A check's exception is only logged
      */
     public ChargeResponse charge(ChargeRequest request, ChargeFunction send) throws Exception {
         Objects.requireNonNull(request, "request");

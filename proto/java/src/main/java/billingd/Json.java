@@ -62,6 +62,13 @@ final class Json {
         return this;
     }
 
+    Json put(String name, List<Json> values) {
+        JsonArray array = new JsonArray();
+        values.forEach(value -> array.add(value.fields));
+        fields.add(name, array);
+        return this;
+    }
+
     boolean isEmpty() {
         return fields.size() == 0;
     }

@@ -1,21 +1,46 @@
 package billingd;
 
 /**
- * The attempt that your look-up is to find. It has only the name that you send to the provider. A
- * search for the other one would find no payment, and the customer would pay again.
+ * What your look-up is to search for. It has only the attempt's name that you send to the provider.
+ * A search for the other one would find no payment, and the customer would pay again.
  */
 public final class LookUp {
+    private final Json request;
+    private final Json recorded;
     private final ChargeState state;
-    private final boolean sendsReference;
+    private final String pendingId;
 
-    LookUp(ChargeState state, boolean sendsReference) {
-        this.state = state;
-        this.sendsReference = sendsReference;
+    /** Takes the fields of the Begin, and the body whose state has the ticket. */
+    LookUp(Json request, Json asked, String pendingId) {
+        this.request = request;
+        this.recorded = asked.object("state");
+        this.state = Wire.state(asked);
+        this.pendingId = pendingId;
+    }
+
+    /** Search for exactly this id. */
+    public String invoiceId() {
+        return request.text("invoice_id");
+    }
+
+    /** The customer whose payments you are to search. */
+    public String customerId() {
+        return recordedOrStated("customer_id");
+    }
+
+    /** The ISO 4217 code of the invoice. */
+    public String currency() {
+        return recordedOrStated("currency");
+    }
+
+    /** Whether the attempt is pending or unknown. Otherwise it has ended, or is the next one. */
+    public boolean isOpen() {
+        return isOpen(state);
     }
 
     /** The key of its permission. Throws with {@code sendsReference(true)}. */
     public String key() {
-        if (sendsReference) {
+        if (request.flag("sends_reference")) {
             throw new IllegalStateException(
                     "with sendsReference(true), send and search for the reference");
         }
@@ -24,7 +49,7 @@ public final class LookUp {
 
     /** The reference of its permission. Throws without {@code sendsReference(true)}. */
     public String reference() {
-        if (!sendsReference) {
+        if (!request.flag("sends_reference")) {
             throw new IllegalStateException(
                     "search for the key, or send the reference with sendsReference(true)");
         }
@@ -33,9 +58,19 @@ public final class LookUp {
 
     /**
      * The provider's id of the pending payment, or its hash if it has over 128 bytes or a control
-     * character. Null: the outcome is unknown.
+     * character. Null: none is pending, or billingd checks that your search finds the payment.
      */
     public String paymentId() {
-        return state.paymentId().isEmpty() ? null : state.paymentId();
+        return pendingId.isEmpty() ? null : pendingId;
+    }
+
+    static boolean isOpen(ChargeState state) {
+        return state.reason() == ChargeReason.OUTCOME_UNKNOWN
+                || state.reason() == ChargeReason.PENDING;
+    }
+
+    /** A node of version 0.8 leaves these fields empty. */
+    private String recordedOrStated(String name) {
+        return recorded.text(name).isEmpty() ? request.text(name) : recorded.text(name);
     }
 }

@@ -12,13 +12,27 @@ public final class Permission {
     private final Json granted;
     private final Deadline sendUntil;
     private final Thread caller = Thread.currentThread();
-    private final Set<Thread> otherReaders = new HashSet<>();
     private final Set<String> namesRead = new HashSet<>();
     private boolean hasEnded;
 
     Permission(Json granted, Deadline sentAt) {
         this.granted = granted;
         this.sendUntil = sentAt.plusUsable(granted.duration("send_within_ms"));
+    }
+
+    /** Give it to the provider too, so that your look-up finds all payments of the invoice. */
+    public String invoiceId() {
+        return granted.text("invoice_id");
+    }
+
+    /** The customer to charge. */
+    public String customerId() {
+        return granted.text("customer_id");
+    }
+
+    /** The ISO 4217 code of the amount. */
+    public String currency() {
+        return granted.text("currency");
     }
 
     /** Names the attempt. Give it to the provider, so that you can find the payment by it. */
@@ -36,7 +50,7 @@ public final class Permission {
 
     /** The amount to charge. */
     public long amountMinor() {
-        noteReader();
+        refuseLateUse();
         return granted.number("amount_minor");
     }
 
@@ -55,7 +69,6 @@ public final class Permission {
         if (hasEnded || sendUntil.hasPassed()) {
             return Duration.ZERO;
         }
-        noteReader();
         return sendUntil.remaining();
     }
 
@@ -77,28 +90,19 @@ public final class Permission {
         hasEnded = true;
     }
 
-    /** Whether another thread that has read this permission is still alive. */
-    synchronized boolean isInUse() {
-        return otherReaders.stream().anyMatch(Thread::isAlive);
-    }
-
     synchronized boolean wasOnlyNameRead(String name) {
         return namesRead.equals(Set.of(name));
     }
 
     private synchronized String name(String name) {
-        noteReader();
+        refuseLateUse();
         namesRead.add(name);
         return granted.text(name);
     }
 
-    private synchronized void noteReader() {
-        if (Thread.currentThread() == caller) {
-            return;
-        }
-        if (hasEnded) {
+    private synchronized void refuseLateUse() {
+        if (hasEnded && Thread.currentThread() != caller) {
             throw new IllegalStateException("this permission has ended with its function");
         }
-        otherReaders.add(Thread.currentThread());
     }
 }

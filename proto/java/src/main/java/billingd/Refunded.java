@@ -1,8 +1,8 @@
 package billingd;
 
 /**
- * You have given money back. {@link Client#reportRefund} also takes its {@link RefundPurpose}. A
- * look-up's answer has none.
+ * You have given money back. {@link Client#reportRefund} and {@link Found} also take its {@link
+ * RefundPurpose}.
  *
  * <p>Without a purpose, it is goodwill if the invoice has one payment, and was never overpaid or
  * lowered. Otherwise it returns an overpayment, and a person decides about any rest.

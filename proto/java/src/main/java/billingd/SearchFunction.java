@@ -1,11 +1,12 @@
 package billingd;
 
-/** Your search at the payment provider, for an attempt that is pending or unknown. */
+/** Your search at the payment provider. It may run several times in one call. */
 @FunctionalInterface
 public interface SearchFunction {
     /**
-     * Reads all payments of the attempt, from all pages. A success wins, then a running payment,
-     * and only then a failure. Throw if the search fails, which changes nothing.
+     * Returns {@link AllFound} with all payments of the invoice, from all pages. It runs before
+     * each attempt, while one is open, and to check a new payment. Throw if the search fails:
+     * nothing is charged then. An exception in a check is only logged.
      */
     LookUpAnswer lookUp(LookUp attempt) throws Exception;
 }

@@ -5,4 +5,4 @@ package billingd;
  * there is none. No outcome checks its fields when it is built, because an exception there would
  * lose a payment. The audit log keeps the texts, so put no secrets in them.
  */
-public sealed interface SendOutcome permits PaymentStatus, Declined, NotSent, Unknown {}
+public sealed interface SendOutcome permits PaymentStatus, Declined, NotSent, NoAnswer, Unknown {}

@@ -1,6 +1,9 @@
 package billingd;
 
 import java.time.Duration;
+import java.util.Collections;
+import java.util.IdentityHashMap;
+import java.util.Set;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
@@ -43,6 +46,16 @@ final class Threads {
     static Interrupted keepInterrupt() {
         Thread.currentThread().interrupt();
         return new Interrupted();
+    }
+
+    /** Sets the flag again if an {@code InterruptedException} has caused the failure. */
+    static void keepInterrupt(Throwable failure) {
+        Set<Throwable> seen = Collections.newSetFromMap(new IdentityHashMap<>());
+        for (var cause = failure; cause != null && seen.add(cause); cause = cause.getCause()) {
+            if (cause instanceof InterruptedException) {
+                Thread.currentThread().interrupt();
+            }
+        }
     }
 
     static void sleep(Duration time) {

@@ -38,11 +38,18 @@ final class Wire {
                     .put("detail", text(notSent.detail()))
                     .put("retry_in_ms", waitMs(notSent.retryIn()));
         }
+        if (outcome instanceof NoAnswer noAnswer) {
+            return new Json().put("outcome", "no_answer").put("detail", text(noAnswer.detail()));
+        }
         Unknown unknown = (Unknown) outcome;
         return new Json().put("outcome", "unknown").put("detail", text(unknown.detail()));
     }
 
     static Json answer(LookUpAnswer found) {
+        if (found instanceof AllFound all) {
+            var entries = all.found().stream().map(Wire::entry).toList();
+            return new Json().put("answer", "all").put("found", entries);
+        }
         if (found instanceof NoPayment) {
             return new Json().put("answer", "no_payment");
         }
@@ -59,6 +66,15 @@ final class Wire {
             return moneyBack(back, back.refundId(), back.amountMinor()).put("answer", "refunded");
         }
         return failed((Failed) found).put("answer", "failed");
+    }
+
+    /** Throws for a wrong field, because a list that lacks a payment would permit a second one. */
+    private static Json entry(Found found) {
+        return status(Objects.requireNonNull(found.status(), "status is required"))
+                .put("reference", text(found.reference()))
+                .put("at_unix_ms", dateOf(found.status(), found.at()))
+                .put("customer_id", text(found.customerId()))
+                .put("purpose", found.purpose() == null ? null : purpose(found.purpose()));
     }
 
     static Json news(String invoiceId, PaymentEvent news, String reference, Instant at) {
@@ -190,7 +206,9 @@ final class Wire {
     }
 
     private static Json charged(Charged charged) {
-        return payment(charged).put("amount_minor", charged.amountMinor());
+        return payment(charged)
+                .put("amount_minor", charged.amountMinor())
+                .put("currency", text(charged.currency()));
     }
 
     private static Json checked(Charged charged) {
@@ -201,7 +219,9 @@ final class Wire {
     }
 
     private static Json pending(Pending pending) {
-        return payment(pending).put("expected_in_ms", waitMs(pending.expectedIn()));
+        return payment(pending)
+                .put("expected_in_ms", waitMs(pending.expectedIn()))
+                .put("currency", text(pending.currency()));
     }
 
     private static Json failed(Failed failed) {

@@ -51,14 +51,13 @@ class ExamplesTest extends WithNode {
     }
 
     /** The second invoice has no valid file until the first has left an idle connection. */
-    private void loseSecondReply(String classPath, String mainClass, String lastLine)
-            throws Exception {
+    private void loseSecondReply(String classPath, String mainClass) throws Exception {
         String first = writeInvoice(id, "cus_1,100,EUR,1");
         Process run = startRun(classPath, mainClass, first, writeInvoice("lost-" + id, ""));
         try {
             awaitOutput(id + " is paid");
             writeInvoice("lost-" + id, "cus_2,200,EUR,1");
-            awaitOutput("lost-" + id + lastLine);
+            awaitOutput("lost-" + id + " is paid");
         } finally {
             run.destroyForcibly().waitFor();
         }
@@ -67,15 +66,15 @@ class ExamplesTest extends WithNode {
     }
 
     @Test
-    void theMonthlyRunDoesNotResendOnAReusedConnection() throws Exception {
-        loseSecondReply(CLASS_PATH, "MonthlyRun", " needs a person");
+    void theMonthlyRunDoesNotResendOnAReusedConnectionAndFindsThePayment() throws Exception {
+        loseSecondReply(CLASS_PATH, "MonthlyRun");
     }
 
     /** `make test-kotlin` compiles the example, and runs this test. */
     @Test
     @Tag("kotlin")
     void theKotlinRunDoesNotResendOnAReusedConnectionAndFindsThePayment() throws Exception {
-        loseSecondReply(System.getenv("KOTLIN_CLASS_PATH"), "shop.MonthlyRunKt", " is paid");
+        loseSecondReply(System.getenv("KOTLIN_CLASS_PATH"), "shop.MonthlyRunKt");
     }
 
     @Test
@@ -150,8 +149,10 @@ class ExamplesTest extends WithNode {
         maven(shop, "org.apache.maven.plugins:maven-compiler-plugin:3.10.1:compile");
 
         String classPath = "target/classes:../target/*:/usr/share/java/gson.jar";
-        var readme = application(classPath, "Shop", "inv-1", "lost-2").directory(shop.toFile());
-        assertEquals("inv-1 is paid\nlost-2 is paid\n", Programs.run(readme, 0));
+        var readme = application(classPath, "Shop", "web 0", "inv-1", "lost-2")
+                .directory(shop.toFile());
+        provider.payAtCheckout("web 0");
+        assertEquals("web 0 is paid\ninv-1 is paid\nlost-2 is paid\n", Programs.run(readme, 0));
         assertTrue(provider.hasLostOnReusedConnection);
         assertEquals(List.of("inv-1 4900", "lost-2 4900"), provider.charges);
         var report = application(classPath, "Report").directory(shop.toFile());

@@ -9,22 +9,16 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
-import java.io.InterruptedIOException;
-import java.io.UncheckedIOException;
 import java.net.ConnectException;
-import java.net.SocketTimeoutException;
-import java.net.http.HttpTimeoutException;
 import java.time.Duration;
 import java.time.temporal.ChronoUnit;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.CancellationException;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.ForkJoinPool;
-import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicReference;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
@@ -47,31 +41,13 @@ class FunctionTest extends WithNode {
     }
 
     @Test
-    void anErrorOfTheNetworkIsUnknownAndHasEnded() throws Exception {
-        for (Exception error : List.of(
-                new ConnectException("secret"),
-                new IOException("504 Gateway Timeout"),
-                new HttpTimeoutException("secret"),
-                new UncheckedIOException(new SocketTimeoutException()))) {
-            chargeThrowing(error);
-            assertReported("unknown", true);
-        }
-    }
-
-    @Test
-    void anAbandonedWaitHasNotEnded() throws Exception {
-        var suppressing = new IOException();
-        suppressing.addSuppressed(new TimeoutException());
-        for (Exception error : List.of(
-                new TimeoutException(),
-                new IllegalStateException("the job has timed out"),
-                new CancellationException(),
-                new InterruptedIOException(),
-                new IOException(new ExecutionException(new TimeoutException())),
-                suppressing)) {
-            chargeThrowing(error);
-            assertReported("unknown", false);
-        }
+    void onlyAReturnedOutcomeEndsTheRequest() throws Exception {
+        charge(permission -> new NoAnswer("status 503"));
+        assertReported("no_answer", true);
+        charge(permission -> new NotSent("rate limit"));
+        assertReported("not_sent", true);
+        chargeThrowing(new ConnectException("secret"));
+        assertReported("unknown", false);
         assertThrows(StackOverflowError.class, () -> charge(permission -> {
             throw new StackOverflowError();
         }));
@@ -87,7 +63,8 @@ class FunctionTest extends WithNode {
         chargeThrowing(new IOException(new InterruptedException()));
         assertTrue(Thread.interrupted());
         assertReported("unknown", false);
-        for (SendOutcome outcome : List.of(new NotSent(""), new Declined(""), new Charged())) {
+        for (SendOutcome outcome :
+                List.of(new NotSent(""), new NoAnswer(""), new Declined(""), new Charged())) {
             charge(permission -> {
                 Thread.currentThread().interrupt();
                 return outcome;
@@ -99,7 +76,7 @@ class FunctionTest extends WithNode {
     }
 
     @Test
-    void aThreadWithThePermissionKeepsTheFunctionFromEndingAndCannotUseItLater() throws Exception {
+    void anotherThreadCannotUseThePermissionLater() throws Exception {
         ExecutorService pool = Executors.newSingleThreadExecutor();
         var kept = new AtomicReference<Permission>();
         assertThrows(IOException.class, () -> charge(permission -> {
@@ -110,25 +87,19 @@ class FunctionTest extends WithNode {
         assertReported("unknown", false);
         assertFalse(kept.get().maySend());
         assertFails(ExecutionException.class, "ended", pool.submit(kept.get()::amountMinor)::get);
-        charge(permission -> {
-            pool.submit(permission::maySend).get();
-            return new NotSent("the pool is slow");
-        });
-        assertReported("unknown", false);
         pool.shutdown();
     }
 
     @Test
     void aLookUpNeverSearchesForANameThatWasNotSent() throws Exception {
         for (boolean sendsReference : List.of(true, false)) {
-            ChargeRequest request = invoice(id)
-                    .sendsReference(sendsReference)
-                    .inFlight(SECOND)
+            var builder = invoice(id).sendsReference(sendsReference).inFlight(SECOND);
+            client.charge(
+                    builder.build(),
+                    granted -> new NoAnswer(sendsReference ? granted.key() : granted.reference()));
+            ChargeRequest request = builder
                     .lookUp(asked -> new Charged(sendsReference ? asked.key() : asked.reference()))
                     .build();
-            assertThrows(IOException.class, () -> client.charge(request, permission -> {
-                throw new IOException(sendsReference ? permission.key() : permission.reference());
-            }));
             assertReported("unknown", false);
             Executable again = () -> client.charge(request, this::pay);
             assertFails(IllegalStateException.class, "sendsReference", again);
@@ -137,8 +108,8 @@ class FunctionTest extends WithNode {
 
     @Test
     void aLookUpThatReturnsNullOrIsInterruptedChangesNothing() throws Exception {
+        charge(permission -> new Pending("debit_1"));
         var request = invoice(id).inFlight(SECOND).lookUp(attempt -> null);
-        client.charge(request.build(), permission -> new Pending("debit_1"));
         assertNull(client.charge(request.build(), this::pay).outcome());
         request.lookUp(attempt -> {
             assertEquals("debit_1", attempt.paymentId());

@@ -2,10 +2,8 @@ package billingd;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
-import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import java.io.IOException;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
@@ -163,6 +161,7 @@ class NewsTest extends WithNode {
 
     @Test
     void aLookUpsNeverSendsNoFurtherRequestToTheStolenCard() throws Exception {
+        proveLookUp();
         loseReply(0);
         Failed stolen = Failed.never(paymentId, "stolen_card");
         Programs.waitUntil(() -> reasonAfter(stolen) != ChargeReason.OUTCOME_UNKNOWN);
@@ -191,16 +190,22 @@ class NewsTest extends WithNode {
         client.reportRefund(id, new Refunded(paymentId, "re_1", 900), purpose, null, null);
     }
 
-    private void loseReply(long takenMinor) {
+    /** Lets a look-up find the payment of another invoice. */
+    private void proveLookUp() throws Exception {
+        String other = newId();
+        client.charge(invoice(other).build(), permission -> new NoAnswer("lost"));
+        var request = invoice(other).lookUp(SECOND, attempt -> new Charged(other)).build();
+        assertTrue(client.charge(request, this::pay).isPaid());
+    }
+
+    private void loseReply(long takenMinor) throws Exception {
         var request = invoice(id).sendWindow(SECOND).inFlight(SECOND).build();
         ChargeFunction send = permission -> {
             books.add(takenMinor);
-            throw new IOException("lost");
+            return new NoAnswer("lost");
         };
         // A busy machine can use up the send window, so that nothing is sent.
-        assertThrows(
-                IOException.class,
-                () -> Programs.waitUntil(() -> client.charge(request, send).isPaid()));
+        Programs.waitUntil(() -> client.charge(request, send).outcome() instanceof NoAnswer);
     }
 
     private ChargeReason reasonAfter(LookUpAnswer found) throws Exception {

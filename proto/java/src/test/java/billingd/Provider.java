@@ -4,7 +4,10 @@ import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
 import java.net.InetSocketAddress;
+import java.net.URLDecoder;
 import java.nio.charset.StandardCharsets;
+import java.time.Instant;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
@@ -13,6 +16,7 @@ import java.util.concurrent.CopyOnWriteArrayList;
 /**
  * A payment provider for the examples. It loses the reply to each charge whose invoice's id begins
  * with "lost", after taking the money. A customer's id such as "402:no_funds" chooses the reply.
+ * Its search takes the id of an invoice.
  */
 final class Provider implements AutoCloseable {
     /** The invoice and the amount of each request for a charge. */
@@ -21,7 +25,7 @@ final class Provider implements AutoCloseable {
     volatile boolean hasLostOnReusedConnection;
 
     private final Set<InetSocketAddress> connections = ConcurrentHashMap.newKeySet();
-    private final Set<String> paidReferences = ConcurrentHashMap.newKeySet();
+    private final List<Json> payments = new CopyOnWriteArrayList<>();
     private final HttpServer server = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
 
     Provider() throws IOException {
@@ -46,34 +50,41 @@ final class Provider implements AutoCloseable {
             String id = charge.text("invoice_id");
             charges.add(id + " " + charge.number("amount_minor"));
             boolean isReused = !connections.add(exchange.getRemoteAddress());
+            String customer = charge.text("customer_id");
+            String[] reply = (customer.contains(":") ? customer : "200:succeeded").split(":");
+            Json payment = charge.put("id", "pay_" + id).put("status", reply[1]);
+            if (reply[0].equals("200")) {
+                payments.add(payment.put("updated_at", Instant.now().toString()));
+            }
             if (id.startsWith("lost")) {
-                paidReferences.add(charge.text("reference"));
                 hasLostOnReusedConnection |= isReused;
                 return;
             }
-            String customer = charge.text("customer_id");
-            String[] reply = (customer.contains(":") ? customer : "200:succeeded").split(":");
-            respond(exchange, Integer.parseInt(reply[0]), payment("pay_" + id, reply[1]));
+            respond(exchange, Integer.parseInt(reply[0]), payment.toString());
         }
     }
 
-    /** Lists a failure and a running payment first, so that a look-up must read all payments. */
+    /** Books a payment of 49.00 EUR by cus_42 that has no reference. */
+    void payAtCheckout(String invoiceId) {
+        payments.add(new Json()
+                .put("invoice_id", invoiceId)
+                .put("id", "checkout_" + invoiceId)
+                .put("status", "succeeded")
+                .put("customer_id", "cus_42")
+                .put("amount_minor", 4900L)
+                .put("currency", "EUR"));
+    }
+
+    /** Lists a failure first, so that a look-up must read all payments. */
     private void search(HttpExchange exchange) throws IOException {
         try (exchange) {
-            String reference = exchange.getRequestURI().getQuery().split("=")[1];
-            String found = paidReferences.contains(reference)
-                    ? String.join(
-                            ",",
-                            payment("old", "failed"),
-                            payment("running", "pending"),
-                            payment(reference, "succeeded"))
-                    : "";
-            respond(exchange, 200, "{\"payments\": [" + found + "]}");
+            String encoded = exchange.getRequestURI().getRawQuery().replace("invoice_id=", "");
+            String id = URLDecoder.decode(encoded, StandardCharsets.UTF_8);
+            List<Json> found = new ArrayList<>();
+            found.add(new Json().put("id", "old_" + id).put("status", "failed"));
+            payments.stream().filter(one -> one.text("invoice_id").equals(id)).forEach(found::add);
+            respond(exchange, 200, new Json().put("payments", found).toString());
         }
-    }
-
-    private static String payment(String id, String status) {
-        return new Json().put("id", id).put("status", status).toString();
     }
 
     static void respond(HttpExchange exchange, int status, String body) throws IOException {

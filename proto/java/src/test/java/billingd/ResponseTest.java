@@ -29,8 +29,8 @@ class ResponseTest extends WithNode {
 
     @Test
     void oneMappingServesTheChargeTheLookUpAndTheWebhook() throws Exception {
+        assertFalse(charge(permission -> statusOf(id, "pending")).isPaid());
         var request = invoice(id).inFlight(SECOND).lookUp(attempt -> statusOf(id, "succeeded"));
-        assertFalse(client.charge(request.build(), permission -> statusOf(id, "pending")).isPaid());
         ChargeResponse paid = client.charge(request.build(), this::pay);
         assertTrue(paid.isPaid() && paid.callAgainIn().isEmpty() && !paid.needsPerson());
         var state = client.reportPayment(id, statusOf(id, "succeeded"), null, null);
