@@ -7,10 +7,10 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use billing_testkit::harness::steps::{billingctl, start_in};
+use billing_testkit::harness::steps::{billingctl, command, start_in};
 use billing_testkit::harness::{Process, Signal, TIMEOUT, binary, wait_until};
 use billing_testkit::require_command;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -22,6 +22,7 @@ use crate::charge::charge_script::{CHARGED, INVOICE, NOT_RUN, Shop, TAKE, UNTIL_
 const FLAGS: &str = "--sends-reference --send-window 10s --in-flight 1s --look-up ./look-up.sh";
 const SHELL_PAGE: &str = include_str!("../../../docs/reference/shell.md");
 const NO_PAYMENT: &str = "echo no_payment > $BILLING_OUTCOME";
+const REQUEST_IS_OVER: &str = "echo no_answer > $BILLING_OUTCOME";
 const NO_ANSWER: &str = "the look-up has given no answer";
 
 fn write_program(shop: &Shop, name: &str, text: &str) -> Result<()> {
@@ -38,9 +39,9 @@ fn start(shop: &Shop, id: &str, look_up: &str, script: &str) -> Result<Process> 
     shop.charge(&format!("{id} {FLAGS}"), script)
 }
 
-/// Makes the first attempt with `script`. No look-up may run before it.
+/// Makes the first attempt with `script`, after a look-up that finds nothing.
 async fn first_attempt(shop: &Shop, id: &str, script: &str, code: i32) -> Result<()> {
-    let mut process = start(shop, id, "exit 9", script)?;
+    let mut process = start(shop, id, NO_PAYMENT, script)?;
     process.expect_exit(code, &[]).await?;
     ensure!(
         !process.printed().contains(NOT_RUN),
@@ -55,6 +56,13 @@ async fn look_up(shop: &Shop, id: &str, look_up: &str, code: i32, words: &[&str]
     let mut process = start(shop, id, look_up, &format!("{TAKE}; {CHARGED}"))?;
     let ended = process.expect_exit(code, words).await;
     ended.with_context(|| format!("{id}: {look_up}"))
+}
+
+/// Pays another invoice, with a look-up that finds that payment. Its "no payment" then counts.
+async fn prove_look_up(shop: &Shop) -> Result<()> {
+    let search = format!("if [ -e proven ]; then {CHARGED}; else {NO_PAYMENT}; fi");
+    let mut process = start(shop, "proof", &search, &format!("touch proven; {CHARGED}"))?;
+    process.expect_exit(0, &["answered charged"]).await
 }
 
 /// The JSON of a run without a look-up that gets no permission, and exits with `code`.
@@ -112,6 +120,75 @@ async fn a_pending_payment_has_an_exit_code_of_its_own_until_a_look_up_ends_it()
 }
 
 #[tokio::test]
+async fn the_look_up_runs_before_the_script_and_its_failed_check_keeps_the_exit_code() -> Result<()>
+{
+    let shop = Shop::start(1).await?;
+    look_up(&shop, "a", "exit 9", 3, &[NO_ANSWER, NOT_RUN]).await?;
+    assert_eq!(shop.read("books"), "");
+
+    // The second look-up writes nothing, and must not count as the first one's answer.
+    let once = format!(
+        "echo $BILLING_CUSTOMER $BILLING_CURRENCY $BILLING_ATTEMPT_OPEN $BILLING_PAYMENT_ID >> asked
+        [ -e books ] || {NO_PAYMENT}"
+    );
+    look_up(
+        &shop,
+        "a",
+        &once,
+        0,
+        &["has not checked the payment", "is paid"],
+    )
+    .await?;
+    assert_eq!(shop.read("asked"), "cus_42 EUR 0\n".repeat(2));
+    assert_eq!(shop.read("books"), "a 4900\n");
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_look_up_of_an_open_attempt_gets_the_recorded_customer_and_currency() -> Result<()> {
+    let shop = Shop::start(1).await?;
+    let note = "echo $BILLING_CUSTOMER $BILLING_CURRENCY $BILLING_ATTEMPT_OPEN >> asked";
+    write_program(
+        &shop,
+        "look-up.sh",
+        &format!("#!/bin/sh\n{note}; {NO_PAYMENT}"),
+    )?;
+    for (version, customer, currency) in [(1, "Müller", "EUR"), (2, "cus_43", "USD")] {
+        let line = format!(
+            "charge run a --total 49.00 --currency {currency} --customer {customer} \
+             --invoice-version {version} {FLAGS} -- true"
+        );
+        let mut command = command(&format!("billingctl {line}"))?;
+        command.env("BILLINGCTL_ENDPOINTS", shop.cluster.endpoint(1));
+        let mut process = start_in(shop.cluster.folder(), currency, command)?;
+        process.expect_exit(3, &["answered no_payment"]).await?;
+    }
+    assert_eq!(shop.read("asked"), "Müller EUR 0\nMüller EUR 1\n");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_list_pays_the_invoice_only_with_a_payment_that_states_the_debt() -> Result<()> {
+    let shop = Shop::start(1).await?;
+    for (id, stated, code, words) in [
+        ("a", "currency=eur customer_id=cus_42", 0, "is paid"),
+        ("b", "currency=EUR customer_id=cus_43", 3, "needs a person"),
+        ("c", "customer_id=cus_42", 3, "needs a person"),
+    ] {
+        let list = format!(
+            "echo failed old_{id} poor reference= > $BILLING_OUTCOME
+            echo charged pay_{id} amount_minor=4900 reference= {stated} >> $BILLING_OUTCOME"
+        );
+        look_up(&shop, id, &list, code, &["a list of 2", NOT_RUN, words]).await?;
+    }
+    assert_eq!(shop.read("books"), "");
+
+    let in_dollars = "echo charged pay_d currency=USD > $BILLING_OUTCOME";
+    shop.expect("d", in_dollars, 3, &["charged (pay_d)", "needs a person"])
+        .await
+}
+
+#[tokio::test]
 async fn a_look_up_finds_that_money_has_gone_back() -> Result<()> {
     let shop = Shop::start(1).await?;
     for (word, code, words) in [
@@ -132,7 +209,8 @@ async fn a_look_up_finds_that_money_has_gone_back() -> Result<()> {
 #[ignore = "long"]
 async fn only_a_valid_answer_after_a_clean_exit_permits_a_new_attempt() -> Result<()> {
     let shop = Shop::start(1).await?;
-    first_attempt(&shop, "a", "exit 7", 3).await?;
+    prove_look_up(&shop).await?;
+    first_attempt(&shop, "a", REQUEST_IS_OVER, 3).await?;
     wait_for_end_of_flight(&shop, "a").await?;
 
     let lines = [
@@ -145,6 +223,9 @@ async fn only_a_valid_answer_after_a_clean_exit_permits_a_new_attempt() -> Resul
         "not_sent",
         "declined",
         "unknown",
+        "no_answer",
+        "reversed p1 back",
+        r"failed p1 reference=\nno_payment",
         "pending",
         "failed",
         "failed retry=1s",
@@ -184,26 +265,33 @@ async fn only_a_valid_answer_after_a_clean_exit_permits_a_new_attempt() -> Resul
 
 #[tokio::test]
 #[ignore = "long"]
-async fn no_payment_counts_only_after_the_flight_of_a_script_that_is_known_to_be_gone() -> Result<()>
-{
+async fn no_payment_counts_only_after_the_flight_of_a_script_that_has_written_no_answer()
+-> Result<()> {
     let shop = Shop::start(1).await?;
-    let mut crashed = start(&shop, "crashed --ttl 2s", "exit 9", UNTIL_GO)?;
+    prove_look_up(&shop).await?;
+    let mut crashed = start(&shop, "crashed --ttl 2s", NO_PAYMENT, UNTIL_GO)?;
     crashed.wait_for_words("ready").await?;
     crashed.kill()?;
-    first_attempt(&shop, "orphan", "setsid sleep 300 &", 3).await?;
+    let orphan = format!("{REQUEST_IS_OVER}; setsid sleep 300 &");
+    first_attempt(&shop, "orphan", &orphan, 3).await?;
+    first_attempt(&shop, "silent", "true", 3).await?;
+    first_attempt(&shop, "over", REQUEST_IS_OVER, 3).await?;
     let slow_search = "slow --in-flight 36h --look-up ./look-up.sh";
-    shop.expect(slow_search, "true", 3, &["no outcome"]).await?;
+    shop.expect(slow_search, REQUEST_IS_OVER, 3, &["no_answer"])
+        .await?;
     shop.wait_for_end_of_lease("crashed").await?;
-    for id in ["crashed", "orphan"] {
+    for id in ["crashed", "orphan", "silent", "over"] {
         wait_for_end_of_flight(&shop, id).await?;
     }
 
     let unknown = ["answered no_payment", NOT_RUN, "may have charged"];
-    look_up(&shop, "crashed", NO_PAYMENT, 3, &unknown).await?;
+    for id in ["crashed", "orphan", "silent"] {
+        look_up(&shop, id, NO_PAYMENT, 3, &unknown).await?;
+    }
     shop.expect(slow_search, TAKE, 3, &unknown).await?;
-    look_up(&shop, "orphan", NO_PAYMENT, 0, &[]).await?;
+    look_up(&shop, "over", NO_PAYMENT, 0, &[]).await?;
     look_up(&shop, "crashed", CHARGED, 0, &[NOT_RUN]).await?;
-    assert_eq!(shop.read("books"), "orphan 4900\n");
+    assert_eq!(shop.read("books"), "over 4900\n");
 
     let line = format!("charge run b {INVOICE} --look-up true -- true");
     billingctl(&shop.cluster, &line, 2, &["--in-flight"]).await?;
@@ -226,6 +314,7 @@ fn scripts_of_the_manual(shop: &Shop) -> Result<[&'static str; 3]> {
 /// charge's request goes to `charges`.
 async fn lossy_provider(listener: TcpListener, charges: mpsc::Sender<String>) -> Result<()> {
     let mut count = 0;
+    let mut payments: Vec<Value> = Vec::new();
     loop {
         let mut connection = listener.accept().await?.0;
         let mut request = String::new();
@@ -235,12 +324,25 @@ async fn lossy_provider(listener: TcpListener, charges: mpsc::Sender<String>) ->
             let body = if request.ends_with("currency=EUR") {
                 charges.send(request.clone()).await?;
                 count += 1;
+                let field = |name| request.split(name).nth(1)?.split(['&', ' ']).next();
+                let payment = json!({
+                    "id": format!("p{count}"),
+                    "status": "succeeded",
+                    "invoice_id": field("invoice_id="),
+                    "reference": field("reference="),
+                });
+                payments.push(payment.clone());
                 if count == 2 {
                     break;
                 }
-                r#"{"id": "p1", "status": "succeeded"}"#
+                payment.to_string()
             } else if request.starts_with("GET") && request.ends_with("\r\n\r\n") {
-                r#"{"payments": [{"id": "p2", "status": "succeeded"}]}"#
+                let id = request.split(['=', ' ']).nth(2).unwrap_or_default();
+                let found: Vec<_> = payments
+                    .iter()
+                    .filter(|paid| paid["invoice_id"] == id)
+                    .collect();
+                json!({"payments": found}).to_string()
             } else {
                 continue;
             };
@@ -282,7 +384,7 @@ async fn the_loop_of_the_manual_sends_one_request_although_a_second_reply_is_los
         command.env("BILLINGCTL_ENDPOINTS", shop.cluster.endpoint(1));
         let mut process = start_in(shop.cluster.folder(), id, command)?;
         process.expect_exit(0, &["is paid"]).await?;
-        assert_eq!(process.printed().contains("answered charged"), id == "b");
+        assert_eq!(process.printed().contains("no_answer"), id == "b");
     }
     provider.abort();
     assert_eq!(shop.read("paid"), "a\nb\n");
@@ -300,47 +402,39 @@ async fn the_scripts_of_the_manual_read_the_providers_answers() -> Result<()> {
     }
     let shop = Shop::start(1).await?;
     let [charge, search, _] = scripts_of_the_manual(&shop)?;
-    // In place of the provider, `curl` prints the file `answer`, and fails if that is empty. The
-    // list's second page has a payment that has succeeded.
+    // In place of the provider, `curl` prints the file `reply` or `list`, and fails if that is empty.
+    // The list's second page has a payment that has succeeded.
     let provider = r#"PROVIDER_URL=; curl() { case $* in
-        *page-2) echo '{"payments": [{"id": "p7", "status": "succeeded"}]}' ;;
-        *) grep . answer ;;
-    esac; }"#;
+        *page-2) echo '{"payments": [{"id": "p7", "status": "succeeded", "reference": "REF"}]}' ;;
+        */payments*) grep . list || return ;;
+        *) grep . reply || return ;;
+    esac > answer; sed "s/REF/$BILLING_REFERENCE/g" answer; }"#;
     let search = format!("{provider}\n{search}");
     let charge = format!("{provider}\n{TAKE}\n{charge}");
-    let failed = r#"{"id": "p1", "status": "failed", "code": "AM04"}"#;
-    let both = format!(r#"{{"payments": [{failed}, {{"id": "p2", "status": "succeeded"}}]}}"#);
-    let only_failed = format!(r#"{{"payments": [{failed}]}}"#);
-    let first_page = format!(r#"{{"payments": [{failed}], "next_page": "page-2"}}"#);
     // The reader adds the provider's word for a return to the mapping.
     let mapping = shop.read("status.jq").replace(
         "else error",
         r#"elif .status == "lost" then "returned \(.id) r9 amount_minor=4900" else error"#,
     );
     fs::write(shop.cluster.folder().join("status.jq"), mapping)?;
-    let returned = r#"{"id": "p9", "status": "lost"}"#;
-    let running =
-        format!(r#"{{"payments": [{failed}, {returned}, {{"id": "p8", "status": "pending"}}]}}"#);
-    for (id, answer, code, words) in [
-        ("a", "", 3, "no outcome"),
-        ("a", "", 3, NO_ANSWER),
-        ("a", r#"{"error": "slow down"}"#, 3, NO_ANSWER),
-        (
-            "a",
-            r#"{"payments": [{"id": "p1", "status": "returned"}]}"#,
-            3,
-            NO_ANSWER,
-        ),
-        (
-            "a",
-            r#"{"payments": [{"id": "p1", "status": "pending"}]}"#,
-            4,
-            "answered pending",
-        ),
-        ("a", r#"{"payments": []}"#, 4, "answered no_payment"),
-        ("a", &only_failed, 1, "answered failed"),
-        ("b", "", 3, "no outcome"),
-        ("b", &both, 0, "answered charged"),
+    let run = async |id: &str, list: Value, reply: &str, code: i32, words: &str| {
+        fs::write(
+            shop.cluster.folder().join("list"),
+            list.as_str()
+                .map_or_else(|| list.to_string(), str::to_owned),
+        )?;
+        fs::write(shop.cluster.folder().join("reply"), reply)?;
+        let ended = start(&shop, id, &search, &charge)?
+            .expect_exit(code, &[words])
+            .await;
+        ended.with_context(|| format!("{id}: {list}, {reply}"))
+    };
+    let payment = |id, status| json!({"id": id, "status": status, "reference": "REF"});
+    let list = |payments: &[Value]| json!({"payments": payments});
+
+    let replies = [
+        ("a", "", 3, "no_answer"),
+        ("b", "busy\n503", 3, "no_answer"),
         (
             "c",
             r#"{"id": "p3", "status": "pending"}"#,
@@ -371,16 +465,44 @@ async fn the_scripts_of_the_manual_read_the_providers_answers() -> Result<()> {
             3,
             "no outcome",
         ),
-        ("g", &running, 4, "answered pending"),
-        ("h", "", 3, "no outcome"),
-        ("h", &first_page, 0, "answered charged"),
-    ] {
-        fs::write(shop.cluster.folder().join("answer"), answer)?;
-        let mut process = start(&shop, id, &search, &charge)?;
-        let ended = process.expect_exit(code, &[words]).await;
-        ended.with_context(|| format!("{id}: {answer}"))?;
+        ("h", "", 3, "no_answer"),
+        ("i", "slow down\n429", 2, "not_sent"),
+    ];
+    for (id, reply, code, words) in replies {
+        let status = if reply.starts_with('{') { "\n200" } else { "" };
+        run(id, list(&[]), &format!("{reply}{status}"), code, words).await?;
     }
-    let once_each = ["a", "b", "c", "d", "e", "f", "g", "h"].map(|id| format!("{id} 4900\n"));
+
+    let failed = payment("p1", "failed");
+    let checkout = json!({
+        "id": "p10", "status": "succeeded", "reference": "Order 12", "customer_id": "cus_42",
+        "amount_minor": 4900, "currency": "eur", "at_unix_ms": 1_790_000_000_000_u64,
+    });
+    for (id, found, code, words) in [
+        ("a", json!(""), 3, NO_ANSWER),
+        ("a", json!({"error": "slow down"}), 3, NO_ANSWER),
+        ("a", list(&[payment("p1", "returned")]), 3, NO_ANSWER),
+        ("a", list(&[payment("p1", "pending")]), 4, "p1 is pending"),
+        ("a", list(&[]), 4, "answered no_payment"),
+        ("a", list(&[payment("p1", "failed")]), 1, "may begin in"),
+        (
+            "b",
+            list(&[payment("p0", "failed"), payment("p2", "succeeded")]),
+            0,
+            "is paid",
+        ),
+        ("g", list(&[payment("p9", "lost")]), 3, "needs a person"),
+        (
+            "h",
+            json!({"payments": [failed], "next_page": "page-2"}),
+            0,
+            "a list of 2",
+        ),
+        ("j", list(&[checkout]), 0, NOT_RUN),
+    ] {
+        run(id, found, "", code, words).await?;
+    }
+    let once_each = replies.map(|(id, ..)| format!("{id} 4900\n"));
     assert_eq!(shop.read("books"), once_each.concat());
     Ok(())
 }

@@ -14,13 +14,17 @@ Outcomes of the script:
   payment_failed PAYMENT_ID [CODE] [retry=WAIT]  it has failed for good
   declined [CODE] [retry=WAIT]                   a refusal without a payment
   not_sent                                       no request has left the script
-  unknown                                        a time-out, or any other error
-WAIT is a SPAN, or never.
+  no_answer                                      the request is over: a time-out, a 5xx
+  unknown                                        any other error
+WAIT is a SPAN, or never. charged and pending also take currency=CODE.
 
 Answers of the look-up: charged, pending, payment_failed (or failed), and
   returned PAYMENT_ID RETURN_ID amount_minor=N   the bank has taken N back
   refunded PAYMENT_ID REFUND_ID amount_minor=N   you have given N back
+  reversed PAYMENT_ID ID                         only in a list: either is undone
   no_payment                                     the provider shows none
+A list has one line for each of the invoice's payments. Each line adds
+  reference=[TEXT] [at_unix_ms=N] [customer_id=ID]
 
 Example:
   billingctl charge run inv-8 --total 49.00 --currency EUR \\
@@ -36,7 +40,8 @@ Example:
 /// with retries off, and before the Unix time BILLING_SEND_BY. Then it writes one of the outcomes
 /// below to the file that BILLING_OUTCOME names. Anything else is unknown, whatever its exit code.
 /// The invoice is then not charged again until --look-up, `charge resolve` or a webhook has said
-/// what happened.
+/// what happened. A look-up that finds no payment then asks a person, unless the script has
+/// written `no_answer`.
 ///
 /// If the script is killed or leaves a process running, only `charged` and `pending` count.
 /// billingctl stops such processes, and stops the script when --send-window and --in-flight are
@@ -98,12 +103,13 @@ pub struct Run {
     /// Only a run with the same setting continues the attempt or looks it up.
     #[arg(long)]
     pub sends_reference: bool,
-    /// A command for `sh -c` that asks the provider about an earlier attempt, if that is pending or
-    /// its outcome is unknown.
+    /// A command for `sh -c` that asks the provider for the invoice's payments. It runs before each
+    /// attempt, while one is pending or unknown, and to check a new payment.
     ///
-    /// It gets BILLING_KEY or BILLING_REFERENCE, and a pending payment's BILLING_PAYMENT_ID. It
-    /// writes one of the answers below to BILLING_OUTCOME, and exits with 0 within --send-window.
-    /// Anything else changes nothing.
+    /// It gets BILLING_INVOICE, BILLING_CUSTOMER, BILLING_CURRENCY, BILLING_KEY or BILLING_REFERENCE,
+    /// BILLING_ATTEMPT_OPEN (1 or 0), and a pending payment's BILLING_PAYMENT_ID. It writes one of
+    /// the answers below or a list to BILLING_OUTCOME, and exits with 0 within --send-window.
+    /// After anything else, nothing is charged.
     #[arg(long, value_name = "COMMAND", requires = "in_flight")]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub look_up: Option<String>,

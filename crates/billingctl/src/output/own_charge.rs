@@ -66,6 +66,7 @@ fn call_again_in_ms(result: &ChargeResult) -> Option<u64> {
 
 /// The outcome with its details, such as `declined (stolen_card)`.
 pub fn outcome_text(outcome: &ChargeOutcome) -> String {
+    let outcome = without_currency(outcome);
     let detail = match outcome {
         ChargeOutcome::Charged {
             payment_id,
@@ -83,6 +84,7 @@ pub fn outcome_text(outcome: &ChargeOutcome) -> String {
         | ChargeOutcome::Declined { code: text, .. }
         | ChargeOutcome::DeclinedForGood { code: text }
         | ChargeOutcome::NotSent { detail: text, .. }
+        | ChargeOutcome::NoAnswer(text)
         | ChargeOutcome::Unknown(text) => text.clone(),
         _ => String::new(),
     };
@@ -90,6 +92,14 @@ pub fn outcome_text(outcome: &ChargeOutcome) -> String {
     match detail.trim() {
         "" => word.to_owned(),
         detail => format!("{word} ({detail})"),
+    }
+}
+
+/// The outcome that a currency was stated for, or else the outcome itself.
+pub fn without_currency(outcome: &ChargeOutcome) -> &ChargeOutcome {
+    match outcome {
+        ChargeOutcome::InCurrency { outcome, .. } => outcome,
+        outcome => outcome,
     }
 }
 
@@ -101,13 +111,16 @@ fn outcome_word(outcome: &ChargeOutcome) -> &'static str {
         ChargeOutcome::PaymentFailed { .. } => "payment_failed",
         ChargeOutcome::NotSent { .. } => "not_sent",
         ChargeOutcome::Pending { .. } => "pending",
+        ChargeOutcome::NoAnswer(_) => "no_answer",
         _ => "unknown",
     }
 }
 
-/// The first word of the look-up's line in the outcome file.
-pub fn answer_word(answer: &LookUpOutcome) -> &'static str {
-    match answer {
+/// The first word of the look-up's line in the outcome file, or the length of its list.
+pub fn answer_text(answer: &LookUpOutcome) -> String {
+    let word = match answer {
+        LookUpOutcome::All(all) => return format!("with a list of {}", all.len()),
+        LookUpOutcome::InCurrency { outcome, .. } => return answer_text(outcome),
         LookUpOutcome::Charged { .. } => "charged",
         LookUpOutcome::Pending { .. } => "pending",
         LookUpOutcome::Failed { .. } => "failed",
@@ -115,5 +128,6 @@ pub fn answer_word(answer: &LookUpOutcome) -> &'static str {
         LookUpOutcome::Returned { .. } => "returned",
         LookUpOutcome::Refunded { .. } => "refunded",
         _ => "unknown",
-    }
+    };
+    word.to_owned()
 }

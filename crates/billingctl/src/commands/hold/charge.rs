@@ -6,19 +6,21 @@ use std::{
     error::Error, fs::Permissions, os::unix::fs::PermissionsExt, path::Path, pin::pin, process,
 };
 
-use billing_client::{ChargeError, ChargeOutcome, ChargeResult, Client, LookUpOutcome, OwnCharge};
+use billing_client::{
+    ChargeError, ChargeOutcome, ChargeResult, Client, Found, LookUpOutcome, OwnCharge,
+};
 use billing_explain::typed::{customer_id, typed_amount};
 use billing_proto::{Failure, v1::ChargeReason};
 use billing_types::Currency;
-use futures::{FutureExt, future::BoxFuture};
-use tokio::sync::oneshot;
+use futures::future::BoxFuture;
+use tokio::sync::{mpsc, oneshot};
 
 use super::{default_holder, listen, look_up, require_linux, script, witness::Arrivals};
 use crate::{
     args::{Format, Run},
     commands::context::Context,
     failure::{Exit, Problem, one_line},
-    output::own_charge::{answer_word, card, next_step, outcome_text},
+    output::own_charge::{answer_text, card, next_step, outcome_text},
     text::{decimal, quoted},
 };
 
@@ -37,7 +39,7 @@ pub async fn run(mut context: Context<'_, '_>, run: Run) -> Result<Exit, Problem
             Problem::failed(what, "nothing was charged; check TMPDIR")
         })?;
     let ended = charge_once(
-        &context,
+        &mut context,
         &client,
         &charge,
         &run,
@@ -122,13 +124,13 @@ fn unattended_amount(text: &str, currency: Currency) -> Result<u64, String> {
     typed_amount(text, currency)
 }
 
-/// Runs the look-up if the cluster asks for it, gets the permission, runs the script, and reports
-/// its outcome. Returns the look-up's answer too.
+/// Gets the permission, runs the script, and reports its outcome. Runs the look-up whenever the
+/// cluster asks for it, and returns its last answer too.
 ///
 /// An interruption means something else in each of these steps. So the client's functions only hand
 /// their argument over, and wait for the result.
 async fn charge_once(
-    context: &Context<'_, '_>,
+    context: &mut Context<'_, '_>,
     client: &Client,
     charge: &OwnCharge,
     run: &Run,
@@ -138,8 +140,8 @@ async fn charge_once(
     // After a crash, a person must be able to check that this very process has stopped.
     let this_process = || format!("{}/{}", default_holder(), process::id());
     let holder = run.holder.clone().unwrap_or_else(this_process);
-    let (send, permission_receiver, outcome_sender) = hand_over();
-    let (ask, attempt_receiver, answer_sender) = hand_over();
+    let (send, mut permissions) = hand_over();
+    let (ask, mut questions) = hand_over();
     let mut charging = pin!(async {
         let result = if run.look_up.is_some() {
             client
@@ -150,66 +152,79 @@ async fn charge_once(
         };
         result.map_err(|error| unfinished(run, error))
     });
-    let mut permission_receiver = permission_receiver.fuse();
-    let mut attempt_receiver = attempt_receiver.fuse();
-    let mut answer_sender = Some(answer_sender);
     let mut found = None;
-    let permission = loop {
-        let attempt = tokio::select! {
-            biased;
-            result = &mut charging => return Ok((found, result?)),
-            Ok(permission) = &mut permission_receiver => break permission,
-            Ok(attempt) = &mut attempt_receiver => attempt,
-            _ = arrivals.next_interruption() => {
-                return Err(Problem::failed("interrupted; the script was not run", ""));
+    let mut failed_look_up = None;
+    let mut sent = None;
+    loop {
+        let impatience = async {
+            if !arrivals.was_interrupted() {
+                arrivals.next_interruption().await;
+            }
+            if sent.is_some() {
+                context.env.clock.sleep(context.options.timeout).await;
             }
         };
-        let answer = look_up::run(context, run, &attempt, &folder.join("answer"), arrivals).await;
-        let answer = answer.map_err(|why| no_answer(run, &why))?;
-        if let Some(sender) = answer_sender.take() {
-            let _ = sender.send(answer.clone());
+        tokio::select! {
+            biased;
+            result = &mut charging => {
+                // The client returns a result after a failed look-up only if that was a check.
+                if let (Ok(_), Some(why)) = (&result, failed_look_up) {
+                    let id = &run.invoice_id;
+                    context.say(&format!("{id}: the look-up has not checked the payment ({why})"));
+                }
+                return Ok((found, result?));
+            }
+            Some((permission, reply)) = permissions.recv() => {
+                let file = folder.join("outcome");
+                let outcome = script::run(context, run, &permission, &file, arrivals).await;
+                let _ = reply.send(Ok(outcome.clone()));
+                sent = Some((permission, outcome));
+            }
+            Some((question, reply)) = questions.recv() => {
+                let file = folder.join("answer");
+                let answer = look_up::run(context, run, &question, &file, arrivals).await;
+                let _ = reply.send(answer.clone());
+                match answer {
+                    Ok(answer) => found = Some(answer),
+                    Err(why) => failed_look_up = Some(why),
+                }
+            }
+            () = impatience => break,
         }
-        found = Some(answer);
-    };
-    let outcome = script::run(context, run, &permission, &folder.join("outcome"), arrivals).await;
-    let _ = outcome_sender.send(outcome.clone());
-    let impatience = async {
-        if !arrivals.was_interrupted() {
-            arrivals.next_interruption().await;
-        }
-        context.env.clock.sleep(context.options.timeout).await;
-    };
-    tokio::select! {
-        biased;
-        result = charging => Ok((found, result?)),
-        () = impatience => Err(not_reported(run, permission.key(), &outcome, "interrupted")),
     }
+    Err(match sent {
+        Some((permission, outcome)) => not_reported(run, permission.key(), &outcome, "interrupted"),
+        None => Problem::failed("interrupted; the script was not run", ""),
+    })
 }
 
 /// What a function of the client returns.
 type Returned<R> = BoxFuture<'static, Result<R, Box<dyn Error + Send + Sync>>>;
 
-/// Returns a function for the client, the receiver of its argument, and the sender of its result.
+/// The argument of a function of the client, and the sender of its result.
+type Call<A, R> = (A, oneshot::Sender<Result<R, String>>);
+
+/// Returns a function for the client, and the receiver of its calls.
 fn hand_over<A, R: Send + 'static>() -> (
-    impl FnOnce(A) -> Returned<R>,
-    oneshot::Receiver<A>,
-    oneshot::Sender<R>,
+    impl Fn(A) -> Returned<R> + Clone,
+    mpsc::Receiver<Call<A, R>>,
 ) {
-    let (argument_sender, argument_receiver) = oneshot::channel();
-    let (result_sender, result_receiver) = oneshot::channel();
+    // The client awaits each result before its next call.
+    let (calls, receiver) = mpsc::channel(1);
     let function = move |argument| -> Returned<R> {
+        let (reply, result) = oneshot::channel();
         // A send fails only after the client's future is no longer polled.
-        let _ = argument_sender.send(argument);
-        Box::pin(async { Ok(result_receiver.await?) })
+        let _ = calls.try_send((argument, reply));
+        Box::pin(async { Ok(result.await??) })
     };
-    (function, argument_receiver, result_sender)
+    (function, receiver)
 }
 
 fn no_answer(run: &Run, why: &str) -> Problem {
     let id = &run.invoice_id;
     Problem::unknown(
         format!("{id}: the look-up has given no answer ({why}); the script was not run"),
-        "nothing has changed; repeat once the look-up works",
+        "nothing was charged; repeat once the look-up works",
     )
 }
 
@@ -223,6 +238,7 @@ fn unfinished(run: &Run, error: ChargeError) -> Problem {
             "repeat; `billingctl cluster status` shows how the nodes are",
         ),
         ChargeError::NotBegun(failure) => failure.into(),
+        ChargeError::LookUpFailed(why) => no_answer(run, &why),
         ChargeError::NotReported {
             key,
             outcome,
@@ -248,8 +264,12 @@ fn explain(run: &Run) -> String {
 }
 
 fn has_moved_money(found: &LookUpOutcome) -> bool {
-    use LookUpOutcome::{Charged, Refunded, Returned};
-    matches!(found, Charged { .. } | Returned { .. } | Refunded { .. })
+    use LookUpOutcome::{All, Charged, InCurrency, Refunded, Returned};
+    match found {
+        All(all) => all.iter().any(Found::has_moved_money),
+        InCurrency { outcome, .. } => has_moved_money(outcome),
+        one => matches!(one, Charged { .. } | Returned { .. } | Refunded { .. }),
+    }
 }
 
 /// Prints the result, and chooses the exit code.
@@ -269,7 +289,7 @@ fn conclude(
         .as_ref()
         .map_or_else(|| "the script was not run".to_owned(), outcome_text);
     let looked_up = found.map_or_else(String::new, |found| {
-        format!("the look-up has answered {}; ", answer_word(found))
+        format!("the look-up has answered {}; ", answer_text(found))
     });
     let what = format!(
         "{}: {looked_up}{attempt}; {}{next_step}",

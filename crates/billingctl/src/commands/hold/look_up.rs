@@ -1,8 +1,9 @@
 //! Runs the command of `charge run --look-up`, and decides whether its answer counts.
 
-use std::{ffi::OsString, path::Path, time::Duration};
+use std::{ffi::OsString, fs, io, path::Path, time::Duration};
 
 use billing_client::{LookUp, LookUpOutcome};
+use billing_explain::typed::{customer_id, customer_name};
 use billing_types::limits::OWN_SEND_WINDOW_MS;
 
 use super::{
@@ -26,6 +27,15 @@ pub async fn run(
     answer_file: &Path,
     arrivals: &mut Arrivals,
 ) -> Result<LookUpOutcome, String> {
+    if arrivals.was_interrupted() || arrivals.has_interruption().await {
+        return Err("billingctl was interrupted".to_owned());
+    }
+    // An earlier look-up of this run has written its answer there.
+    if let Err(error) = fs::remove_file(answer_file)
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        return Err(format!("cannot remove $BILLING_OUTCOME: {error}"));
+    }
     let clock = &*context.env.clock;
     let line = run.look_up.as_deref().unwrap_or_default();
     let command = ["/bin/sh", "-c", line].map(OsString::from);
@@ -61,6 +71,17 @@ pub async fn run(
     })
 }
 
+/// Returns the customer to search for, as `--customer` writes it. While a change of the customer does
+/// not count yet, it is the former one.
+fn recorded_customer(run: &Run, attempt: &LookUp) -> String {
+    let recorded = attempt.customer_id();
+    if customer_id(&run.customer).is_ok_and(|id| id.as_str() == recorded) {
+        run.customer.clone()
+    } else {
+        customer_name(recorded)
+    }
+}
+
 fn variables(
     run: &Run,
     attempt: &LookUp,
@@ -69,8 +90,12 @@ fn variables(
     let text = |value: &str| Some(value.into());
     vec![
         ("BILLING_INVOICE", text(&run.invoice_id)),
-        ("BILLING_CURRENCY", text(run.currency.as_str())),
-        ("BILLING_CUSTOMER", text(&run.customer)),
+        ("BILLING_CURRENCY", text(attempt.currency())),
+        ("BILLING_CUSTOMER", text(&recorded_customer(run, attempt))),
+        (
+            "BILLING_ATTEMPT_OPEN",
+            text(if attempt.is_open() { "1" } else { "0" }),
+        ),
         ("BILLING_KEY", attempt.key().and_then(text)),
         ("BILLING_REFERENCE", attempt.reference().and_then(text)),
         (

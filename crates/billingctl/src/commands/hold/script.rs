@@ -16,10 +16,10 @@ use super::{
 use crate::{
     args::{Format, Run},
     commands::context::Context,
+    output::own_charge::without_currency,
 };
 
 /// Runs the script. Returns when it and all of its descendants that billingctl can reach have ended.
-/// If others remain, the report does not say that the function has ended.
 pub async fn run(
     context: &Context<'_, '_>,
     run: &Run,
@@ -49,8 +49,16 @@ pub async fn run(
             return ChargeOutcome::not_sent("the watchdog has not started the script in time");
         }
         _ if processes == Processes::OutOfReach => {
-            permission.note_still_running();
-            "the script has left processes that billingctl may not signal"
+            // Such a process may still send. After `pending`, the payment's failure would permit
+            // the next attempt.
+            return match outcome::read(outcome_file) {
+                charged if matches!(without_currency(&charged), ChargeOutcome::Charged { .. }) => {
+                    charged
+                }
+                _ => ChargeOutcome::Unknown(
+                    "the script has left processes that billingctl may not signal".to_owned(),
+                ),
+            };
         }
         _ if has_exited_alone => return outcome::read(outcome_file),
         StopReason::ByItself(_) => "the script has left processes running, which were stopped",
@@ -63,8 +71,9 @@ pub async fn run(
     };
     // A process that was stopped may have sent a request after the line was written. So only a
     // payment, whose line can only follow the request, still counts.
-    match outcome::read(outcome_file) {
-        payment @ (ChargeOutcome::Charged { .. } | ChargeOutcome::Pending { .. }) => payment,
+    let stated = outcome::read(outcome_file);
+    match without_currency(&stated) {
+        ChargeOutcome::Charged { .. } | ChargeOutcome::Pending { .. } => stated,
         _ => ChargeOutcome::Unknown(doubt.to_owned()),
     }
 }
