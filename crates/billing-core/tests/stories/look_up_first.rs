@@ -186,6 +186,84 @@ fn a_list_that_repeats_a_returned_payment_lets_a_retry_charge() {
     }
 }
 
+/// Plays a story after P1 was returned on day 5, and the application has retried on day 10.
+fn check_retried(date: &str, story: &str) {
+    check_proven(&format!(
+        "5d  web tells inv P1 returned R1 of 80 {date} => needs a person: FAILED
+        10d  ana changes inv retry card-2              => not before 0 ms; 80 due
+        10d  ana asks inv of 80 looks 1h               => look L.2.inv up first
+         {story}"
+    ));
+}
+
+#[test]
+fn a_success_that_is_dated_after_an_undated_return_is_a_question() {
+    check_retried(
+        "",
+        "10d  ana answers inv/2 all P1 succeeded dated 9d => needs a person: REVIEW
+              alarm: inv P1#2: charged under an attempt that was not open",
+    );
+}
+
+#[test]
+fn a_debit_that_runs_again_blocks_the_invoice_and_its_first_success_adds_no_money() {
+    let list = "P1 succeeded dated 0s ; P1 returned R1 of 80 dated 5d ; P1 pending dated 7d";
+    check_retried(
+        "dated 5d",
+        &format!(
+            "10d  ana answers inv/2 all {list} => pending: P1 of L.1.inv
+             11d  ana asks inv of 80 looks 1h  => look up; pending: P1 of L.1.inv
+             11d  ana answers inv/1 all {list} => pending: P1 of L.1.inv
+             11d  questions of inv             => none"
+        ),
+    );
+    check_retried(
+        "",
+        "10d  ana answers inv/2 all P1 succeeded ; P1 returned R1 of 80 ; P1 pending => pending: P1 of L.1.inv",
+    );
+}
+
+#[test]
+fn an_earlier_payment_under_the_key_of_the_open_attempt_does_not_end_that_attempt() {
+    check_retried(
+        "dated 5d",
+        "10d  ana answers inv/2 none                   => not before 0 ms
+         10d  ana asks inv of 80 looks 1h              => L.2.inv of 80 within 60000 ms, token 2
+         10d  ana finishes inv/2 unknown ended token 2 => unknown: L.2.inv of ana, look up in 3660000 ms
+        245h  ana asks inv of 80 looks 1h              => look up; unknown: L.2.inv of ana, look up in 0 ms
+        245h  ana answers inv/2 all P1 succeeded ref 2 => unknown: L.2.inv of ana, look up in 0 ms",
+    );
+}
+
+#[test]
+fn a_key_that_was_not_sent_and_has_a_payment_is_asked_about_once() {
+    check_permitted(
+        "0s  ana finishes inv/1 unsent ended token 1 => not before 10000 ms
+        10s  ana asks inv of 80 looks 1h             => look L.1.inv up first
+        10s  ana answers inv/1 pending id P1         => pending: P1 of L.1.inv
+         1d  web tells inv P1 succeeded              => paid by P1
+         2d  web tells inv P1 returned R1 of 80      => needs a person: FAILED
+         3d  ana changes inv retry card-2            => not before 0 ms; 80 due
+         3d  ana asks inv of 80 looks 1h             => look L.3.inv up first",
+    );
+}
+
+#[test]
+fn a_lost_failure_is_no_failure_of_the_lost_payment_after_it() {
+    check_asked(
+        "0s  ana answers inv/1 all P2 succeeded of 80 ref 2 ; P1 failed ref 1 => paid by P2",
+    );
+}
+
+#[test]
+fn a_final_failure_ends_an_attempt_without_an_answer_at_once() {
+    check_proven(&format!(
+        "{LOST}
+         4h  ana asks two of 80 looks 1h          => {LOOK_UP_TWO}
+         4h  ana answers two/1 failed id P2 never => needs a person: FAILED"
+    ));
+}
+
 #[test]
 fn a_failed_debit_that_the_provider_shows_as_running_blocks_the_next_attempt() {
     check_permitted(

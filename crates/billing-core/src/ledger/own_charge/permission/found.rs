@@ -1,18 +1,18 @@
 //! Records one status that a look-up has found, as news. A look-up shows the same statuses again and
 //! again, so one that the ledger knows must change nothing.
 
+use billing_account::Line;
 use billing_leases::Attempt;
 use billing_types::{
     AttemptNumber, ClusterTime, Detail, Found, IdempotencyKey, LostEntries, PaymentStatus,
-    Reference, Rejection, ReportNews, ReportPayment, rule,
+    Reference, Rejection, ReportNews, ReportPayment, WallTime, rule,
 };
 
 use crate::ledger::money::dates_of_return;
 use crate::ledger::own_charge::payment::news::{Sighting, named_attempt, record_sighting};
 use crate::ledger::own_charge::payment::pending::keep_final_failure;
 use crate::ledger::own_charge::payment::tracked::{
-    Order, Report, Source, attempt_of, entry_of, has_failed_before, holds_entry, is_unresolved,
-    loss_of, order_of,
+    Report, Source, attempt_of, entry_of, has_failed_before, holds_entry, is_unresolved, loss_of,
 };
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
@@ -28,28 +28,53 @@ pub(super) struct Search<'a> {
     pub number_last: u32,
 }
 
-/// Returns the statuses that count, in the order in which to record them: the payments, and then
-/// the money that has gone back, each by date.
+/// What an answer shows of the asked key. A later variant outranks an earlier one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Shown {
+    NoPayment,
+    /// The key has a payment that the ledger knows from another attempt, or the ledger could not
+    /// record all of the answer.
+    Unclear,
+    /// A payment that runs or has paid.
+    Payment,
+}
+
+/// Returns the statuses that count, in the order in which to record them: the payments that have only
+/// failed, the other payments, and the money that has gone back, each by date.
 pub(super) fn ranked(all: &[Found]) -> Vec<&Found> {
-    let is_outranked = |found: &Found| {
-        all.iter()
-            .any(|other| other.payment == found.payment && outranks(other, found))
-    };
-    let mut ranked: Vec<&Found> = all.iter().filter(|found| !is_outranked(found)).collect();
-    ranked.sort_by_key(|found| (is_money_back(&found.status), found.at));
+    let mut ranked: Vec<&Found> = all
+        .iter()
+        .filter(|found| !is_outranked(found, all))
+        .collect();
+    ranked.sort_by_cached_key(|found| {
+        let has_only_failed = statuses_of(found, all).all(|same| is_failure(&same.status));
+        (!has_only_failed, is_money_back(&found.status), found.at)
+    });
     ranked
 }
 
-/// Whether `one` makes `other` obsolete, which is about the same payment.
-fn outranks(one: &Found, other: &Found) -> bool {
-    use PaymentStatus::{Failed, Pending, Succeeded};
+fn statuses_of<'a>(found: &'a Found, all: &'a [Found]) -> impl Iterator<Item = &'a Found> {
+    all.iter().filter(|other| other.payment == found.payment)
+}
+
+/// Whether another status of the same payment makes this one obsolete.
+fn is_outranked(found: &Found, all: &[Found]) -> bool {
+    use PaymentStatus::{Failed, Pending, Returned, Succeeded};
     let is_later = |a: &Found, b: &Found| b.at.is_some() && a.at > b.at;
-    match (&one.status, &other.status) {
-        (Succeeded { .. }, Pending { .. }) => !is_later(other, one),
-        (Succeeded { .. } | Pending { .. }, Failed(_)) => !is_later(other, one),
-        (Failed(_), Pending { .. }) => is_later(one, other),
+    let was_returned = statuses_of(found, all).any(|other| matches!(other.status, Returned(_)));
+    statuses_of(found, all).any(|other| match (&found.status, &other.status) {
+        // The provider may have presented it again.
+        (Pending { .. }, Succeeded { .. }) if was_returned => is_later(other, found),
+        (Pending { .. } | Failed(_), Succeeded { .. }) | (Failed(_), Pending { .. }) => {
+            !is_later(found, other)
+        }
+        (Pending { .. }, Failed(_)) => is_later(other, found),
         _ => false,
-    }
+    })
+}
+
+fn is_failure(status: &PaymentStatus) -> bool {
+    matches!(status, PaymentStatus::Failed(_))
 }
 
 fn is_money_back(status: &PaymentStatus) -> bool {
@@ -59,21 +84,21 @@ fn is_money_back(status: &PaymentStatus) -> bool {
     )
 }
 
-/// Records the status if it is news, and returns whether it shows a payment of the asked key that
-/// runs or has paid. `is_for_key`: it is the look-up's only answer, and so has that key.
+/// Records the status if it is news, and returns what it shows of the asked key. `is_for_key`: it is
+/// the look-up's only answer, and so has that key.
 pub(super) fn record_found(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
     search: &Search<'_>,
     found: &Found,
     is_for_key: bool,
-) -> Result<bool, Rejection> {
+) -> Result<Shown, Rejection> {
     let payment = &invoice.first_id_of(&found.payment).clone();
     let report = news_of(invoice, search, found, is_for_key);
     let named = named_attempt(cx, invoice, &report.news);
     let is_own = |number: &AttemptNumber| invoice.attempt(*number).and_then(Attempt::own).is_some();
     let attempt = attempt_of(invoice, payment).or(named.filter(is_own));
-    let is_failure = matches!(found.status, PaymentStatus::Failed(_));
+    let is_failure = is_failure(&found.status);
     let lost = named
         .filter(|number| number.get() > search.number_last)
         .filter(|_| !is_failure || rule!(KnownReferenceIsUsedUp));
@@ -97,10 +122,17 @@ pub(super) fn record_found(
             note_lost_entries(cx, invoice, number);
         }
     }
+    let asked = search.key.number;
     // Some searches show a returned payment as failed.
-    let has_paid = !is_failure
-        || invoice.payment_of_attempt(search.key.number) == Some(&entry_of(invoice, payment));
-    Ok(has_paid && attempt.or(named) == Some(search.key.number))
+    if is_failure && invoice.payment_of_attempt(asked) != Some(&entry_of(invoice, payment)) {
+        Ok(Shown::NoPayment)
+    } else if attempt.or(named) == Some(asked) {
+        Ok(Shown::Payment)
+    } else if named == Some(asked) && is_unresolved(invoice, named) {
+        Ok(Shown::Unclear)
+    } else {
+        Ok(Shown::NoPayment)
+    }
 }
 
 /// Builds the news of a status. The only answer has the asked key, unless no attempt has that key
@@ -154,15 +186,11 @@ fn source_of(
     let look_up = Source::LookUp(search.asked_at);
     let is_news = match &found.status {
         PaymentStatus::Succeeded { .. } if !is_recorded => true,
-        PaymentStatus::Succeeded { .. } if is_awaited => search.is_current,
-        PaymentStatus::Succeeded { .. } if loss_of(invoice, id).is_some() => {
-            let dated = Report {
-                at: found.at,
-                ..Report::new(id, attempt, Source::News)
-            };
-            order_of(invoice, &dated) == Order::Later
+        PaymentStatus::Succeeded { .. } if found.at.is_some() && loss_of(invoice, id).is_some() => {
+            returned_at(invoice, &entry).is_some_and(|at| found.at > Some(at))
         }
-        PaymentStatus::Succeeded { .. } => found.at.is_some(),
+        PaymentStatus::Succeeded { .. } if is_awaited => search.is_current,
+        PaymentStatus::Succeeded { .. } => found.at.is_some() && search.is_check,
 
         PaymentStatus::Pending { .. } if !is_recorded && invoice.tracked(id).is_none() => true,
         PaymentStatus::Pending { .. } if is_awaited => search.is_current,
@@ -174,7 +202,8 @@ fn source_of(
 
         PaymentStatus::Failed(_) if invoice.is_pending(id) => search.is_current,
         PaymentStatus::Failed(_) if holds_entry(invoice, &entry) => {
-            search.is_check && !has_failed_before(invoice, id)
+            let paid_at = invoice.account().book.line(&entry).and_then(Line::at);
+            (search.is_check || found.at > paid_at) && !has_failed_before(invoice, id)
         }
         PaymentStatus::Failed(_) => is_lost,
 
@@ -189,6 +218,16 @@ fn source_of(
         }
     };
     is_news.then_some(look_up)
+}
+
+/// Returns the date of the entry's newest return, or else when the ledger heard of that.
+fn returned_at(invoice: &Invoice, entry: &Reference) -> Option<WallTime> {
+    let account = invoice.account();
+    let returns = account
+        .book
+        .returns_of(entry)
+        .filter(|line| line.is_dispute());
+    returns.filter_map(Line::at).max()
 }
 
 /// Whether this is a success that states the invoice's customer, its currency and the amount due.

@@ -1,7 +1,7 @@
 //! Keeps for each provider whether its look-up has found a payment, and says which payment a caller
 //! is to check. Records no money, and ends no attempt.
 
-use billing_leases::Attempt;
+use billing_leases::{Attempt, Proof};
 use billing_types::limits::{CHECK_AWAITED_MS, LOOK_UP_PROOFS_MAX, MISSED_PAYMENTS_MAX};
 use billing_types::{
     Addition, AttemptNumber, FactKind, InvoiceId, LookUpProof, ProviderId, WallTime, rule,
@@ -34,8 +34,9 @@ pub(super) fn is_check_due(
         let is_it = |(id, number): &(InvoiceId, _)| *id == invoice.id && *number == attempt.number;
         return proof_of(cx, attempt).is_some_and(|proof| proof.missed.iter().any(is_it));
     }
-    // A request that was reported as not sent may have paid too, and the search may have lagged.
-    let paid_at = if attempt.was_not_sent() {
+    // A request that has got no answer from the provider may have paid too, while the search lagged.
+    let was_lost = matches!(attempt.proof, Some(Proof::NoPayment { .. }));
+    let paid_at = if attempt.was_not_sent() || was_lost {
         let mut later = invoice
             .attempts()
             .filter(|later| later.number > attempt.number);

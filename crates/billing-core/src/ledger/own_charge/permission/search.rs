@@ -1,11 +1,13 @@
 //! Takes the answer of a look-up: records what it has found, and then what it has not.
 
+use billing_leases::Attempt;
 use billing_types::own_charge::BeginRefusal;
 use billing_types::{
-    AnswerSearch, Found, OwnPayment, PaymentStatus, Rejection, Reply, SearchAnswer, WallTime, rule,
+    AnswerSearch, AttemptNumber, Found, OwnPayment, PaymentStatus, Rejection, Reply, SearchAnswer,
+    WallTime, rule,
 };
 
-use super::found::{Search, ranked, record_found};
+use super::found::{Search, Shown, ranked, record_found};
 use super::look_up::{end_lost_attempt, record_no_payment};
 use super::proof::{is_believed, is_check_due, note_checked, note_found};
 use super::tickets::{is_current, is_recent, search_of_attempt};
@@ -15,16 +17,6 @@ use crate::ledger::own_charge::payment::outcome::{id_of, record_attempts_payment
 use crate::ledger::own_charge::payment::tracked::{is_unresolved, succeeded};
 use crate::ledger::own_charge::state::{check_is_own, own_reply};
 use crate::ledger::record::{Context, InvoiceHandle, Phase};
-
-/// What an answer shows of the asked key.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Shown {
-    /// A payment that has succeeded or is pending.
-    Payment,
-    NoPayment,
-    /// The answer is one status of another attempt, or the ledger could not record all of it.
-    Nothing,
-}
 
 /// Records the answer of a look-up, and replies with what Begin would answer now.
 pub(crate) fn answer_search(
@@ -57,10 +49,12 @@ pub(crate) fn answer_search(
         let is_missed = shown != Shown::Payment && invoice.payment_of_attempt(number).is_some();
         note_checked(cx, invoice, number, is_missed);
     }
-    // What the answer has brought may have changed the invoice.
-    let is_unchanged = is_current(cx, invoice, number, ticket) || !rule!(AnswerCountsForItsState);
-    if shown == Shown::NoPayment && is_unchanged {
-        record_absence(cx, invoice, answer, is_of_provider)?;
+    match shown {
+        Shown::NoPayment if search.is_current => {
+            record_absence(cx, invoice, answer, is_of_provider)?
+        }
+        Shown::Payment => note_arrived(invoice, number),
+        Shown::NoPayment | Shown::Unclear => {}
     }
     end_wait_for_answer(invoice);
     Ok(own_reply(cx, invoice))
@@ -88,28 +82,22 @@ fn record_all(
     }
 }
 
-/// Records the one status that answers for the key. A search by the invoice's id may show the
-/// payment of another attempt instead. That says nothing about an attempt that has begun.
+/// Records the one status that answers for the key.
 fn record_one(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
     search: &Search<'_>,
     found: &Found,
 ) -> Result<Shown, Rejection> {
-    let number = search.key.number;
-    let is_unanswered = is_unresolved(invoice, Some(number));
-    if record_found(cx, invoice, search, found, true)? {
-        return Ok(Shown::Payment);
-    }
-    let is_failure = matches!(found.status, PaymentStatus::Failed(_));
-    if is_failure && is_unresolved(invoice, Some(number)) && !rule!(OtherFailureIsNoPayment) {
+    let shown = record_found(cx, invoice, search, found, true)?;
+    let is_open = is_unresolved(invoice, Some(search.key.number));
+    if matches!(found.status, PaymentStatus::Failed(_))
+        && is_open
+        && !rule!(OtherFailureIsNoPayment)
+    {
         end_lost_attempt(cx, invoice, search.asked_at);
     }
-    Ok(if is_failure || !is_unanswered {
-        Shown::NoPayment
-    } else {
-        Shown::Nothing
-    })
+    Ok(shown)
 }
 
 /// A success without an id is the attempt's payment, whichever id that has or gets.
@@ -147,13 +135,25 @@ fn record_list(
 ) -> Shown {
     let mut shown = Shown::NoPayment;
     for found in ranked(all) {
-        match record_found(cx, invoice, search, found, false) {
-            Ok(true) => shown = Shown::Payment,
-            Err(_) if shown == Shown::NoPayment => shown = Shown::Nothing,
-            Ok(false) | Err(_) => {}
-        }
+        let recorded = record_found(cx, invoice, search, found, false);
+        shown = shown.max(recorded.unwrap_or(Shown::Unclear));
     }
     shown
+}
+
+/// Notes that a request which was reported as not sent has made a payment. Its key is then neither
+/// sent nor asked about again.
+fn note_arrived(invoice: &mut InvoiceHandle, number: AttemptNumber) {
+    if invoice.attempt(number).is_some_and(Attempt::was_not_sent) {
+        invoice.change().slot.forbid_further_holders(number);
+        note_looked_up(invoice, number);
+    }
+}
+
+fn note_looked_up(invoice: &mut InvoiceHandle, number: AttemptNumber) {
+    if let Some(extension) = invoice.change().slot.extension_mut(number) {
+        *extension.was_looked_up = Some(());
+    }
 }
 
 /// Takes the word that the key has no payment. It may end the attempt, and lets the next Begin
@@ -172,14 +172,12 @@ fn record_absence(
             record_no_payment(cx, invoice, ticket.ticket.asked_at, is_proven)?;
         }
         Some(attempt) if attempt.has_had_payment() => return Ok(()),
-        Some(_) => {
-            if let Some(extension) = invoice.change().slot.extension_mut(number) {
-                *extension.was_looked_up = Some(());
-            }
-        }
+        Some(_) => note_looked_up(invoice, number),
         None => {}
     }
-    if invoice.phase == Phase::Ready && is_recent(cx, ticket.ticket) {
+    // What the answer has brought may have changed the invoice.
+    let is_fresh = is_recent(cx, ticket.ticket) && is_current(cx, invoice, number, ticket.ticket);
+    if invoice.phase == Phase::Ready && is_fresh {
         invoice.change().extension.answered_ticket = Some(Box::new(ticket));
     }
     Ok(())

@@ -206,6 +206,7 @@ fn ticket_at(
         (number, invoice.slot.number_last()),
         attempt.map(|attempt| (attempt, &attempt.extension.running_holders)),
         invoice.tracked_payments(),
+        invoice.journal().len(),
         rule!(AnswerIsOfOneLeader).then_some(cx.leader_since),
         asked_at,
     );
