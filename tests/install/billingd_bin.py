@@ -167,6 +167,11 @@ def check_npm_file(developer: Developer, name: str) -> None:
     amounts: list[int] = []
 
     class Provider(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_response_only(200)
+            self.end_headers()
+            self.wfile.write(b'{"payments": []}')
+
         def do_POST(self) -> None:
             request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
             amounts.append(request["amount_minor"])
