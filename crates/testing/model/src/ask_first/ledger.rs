@@ -62,7 +62,7 @@ pub struct Ledger {
     /// a permission.
     answered: Option<Ticket>,
     check: Option<Check>,
-    /// The references that were reported as not sent, until they have been checked.
+    /// The references that were reported as not sent or ended by "no payment", until their check.
     unchecked_not_sent: IdSet,
     /// A reference has appeared that the ledger has not issued.
     has_lost_entries: bool,
@@ -242,6 +242,9 @@ impl Ledger {
         {
             self.attempts.open = None;
             self.is_wait_over = false;
+            if model.has(Rule::PaymentIsChecked) {
+                self.unchecked_not_sent.insert(ticket.reference);
+            }
         }
     }
 

@@ -342,7 +342,7 @@ impl AskFirstModel {
             Purpose::NotSent => "look-up of the unsent attempt",
             Purpose::NextAttempt => "look-up of the next reference",
             Purpose::Check => "check of",
-            Purpose::CheckOfNotSent => "check of the unsent attempt",
+            Purpose::CheckOfNotSent => "check of the earlier attempt",
         };
         let payments: Vec<String> = (1..)
             .zip(answer)

@@ -207,7 +207,7 @@ pub(super) const SEARCHES: &[SearchConfig] = &[
     ),
     misleading(
         "check/by-reference-blind",
-        "limit: a look-up by reference is blind until the next attempt, and sound at its check",
+        "limit: a look-up by reference is blind for one key, also at its check, and not for the next",
         with(AskFirstSettings {
             false_not_sent: false,
             sight: Sight::BlindAtTimes,
