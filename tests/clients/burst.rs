@@ -11,8 +11,9 @@ use crate::provider::Provider;
 const CHARGES: usize = 1_000;
 /// The shell's adapter starts a process, and so a client, for each charge.
 const PROCESSES: usize = 50;
-/// A charge needs two requests. A client may add a copy for ten answers, and two a second.
-const REQUESTS_PER_TEN_CHARGES_MAX: usize = 25;
+/// A charge needs two Begins and a report, and the look-up's answer, which is not counted. A client
+/// may add a copy for ten answers, and two a second.
+const REQUESTS_PER_TEN_CHARGES_MAX: usize = 38;
 /// The copies that a new client may send at once.
 const FIRST_COPIES: usize = 10;
 const READS_AT_ONCE: usize = 64;
@@ -44,7 +45,7 @@ impl Burst {
 
     /// Fails if the nodes have got more Begins and reports than the budget of copies allows.
     pub fn check_requests(&self, requests: usize) -> Result<()> {
-        let needed = 2 * self.charges;
+        let needed = 3 * self.charges;
         let max = self.charges * REQUESTS_PER_TEN_CHARGES_MAX / 10 + self.clients * FIRST_COPIES;
         ensure!(
             (needed..=max).contains(&requests),

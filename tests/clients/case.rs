@@ -24,9 +24,19 @@ impl Case {
         self.has(|step| matches!(step, Step::Burst(_)))
     }
 
-    /// Only such a case names its provider, so that the others test calls without a name.
+    /// Whether the case needs a provider of its own, because it depends on that provider's proof or
+    /// pause. The others test calls without a name.
+    pub fn names_provider(&self) -> bool {
+        self.has(|step| matches!(step, Step::ChargesAnother(_) | Step::NewProvider))
+    }
+
     pub fn has_outage(&self) -> bool {
         self.has(|step| matches!(step, Step::ProviderIsDown(true)))
+    }
+
+    /// Whether the provider charges twice by itself, so that the invoice must end with a person.
+    pub fn has_hidden_resend(&self) -> bool {
+        self.has(|step| matches!(step, Step::BookAgain))
     }
 
     pub fn has_many_invoices(&self) -> bool {
@@ -85,6 +95,8 @@ pub enum Reply {
     Decline,
     ServerError,
     HangUp,
+    /// A status that the adapter does not know, so that its function raises an exception.
+    Unexpected,
 }
 
 /// How the provider answers a look-up.
@@ -94,6 +106,8 @@ pub enum Search {
     Works,
     /// Shows no payment yet.
     Lags,
+    /// Shows no payment ever, as a search in the wrong account does.
+    Blind,
     /// Answers with status 500 and an empty list.
     Fails,
 }
@@ -119,6 +133,11 @@ pub enum Step {
     GivesUp(Who),
     /// The running call must end with any answer but `paid`.
     Returns(Who),
+    /// The instance pays another invoice at a provider that only this case names. A look-up that
+    /// works proves itself by that payment.
+    ChargesAnother(Who),
+    /// The instance calls `charge_once` again and again, until the invoice is listed for a person.
+    CallsUntilListed(Who),
     /// Later calls state this total and version.
     States(i64, u64),
     /// The instance reports the present status of the booked payment, as its webhook would.
@@ -139,14 +158,24 @@ pub enum Step {
 
     /// The provider makes a payment for the held request, or changes that payment's status.
     Book(PaymentStatus),
+    /// The provider makes a second payment for the held request, as if an HTTP library had sent it
+    /// again.
+    BookAgain,
+    /// The provider has a payment of the invoice from the shop's checkout, without a reference.
+    BookCheckout,
+    /// The provider has a payment of the attempt with this number, which the ledger has lost in a
+    /// rollback. The case fails if a request has its reference.
+    BookLost(u32, PaymentStatus),
     Respond(Reply),
+    /// Only this case names the provider, so its look-up has no proof. Must be the first step.
+    NewProvider,
     /// The case fails if a faulty search gets no look-up.
     SetSearch(Search),
-    /// While it is down, the provider answers each request with status 503, and charges nothing.
+    /// While it is down, the provider answers each charge with status 503, and charges nothing.
     ProviderIsDown(bool),
     /// The provider keeps its connections alive. Otherwise it closes each after one response.
     KeepConnections,
-    /// The provider must have got this many requests to charge.
+    /// The provider must have got this many requests to charge, after any [`Step::ChargesAnother`].
     ProviderRequests(usize),
     /// The provider charges each request, but keeps its response until [`Step::SendResponses`].
     DelayResponses,
@@ -162,6 +191,8 @@ pub enum Step {
     Mend(Who),
     /// The instance's first address will be a node of another ledger. Otherwise it is the leader.
     ForeignNodeFirst(Who),
+    /// The instance will use only that other ledger.
+    UsesForeignLedger(Who),
     /// Counts the instance's Begins and reports at all nodes.
     CountRequests(Who),
     /// That count must be within the budget of copies.
@@ -173,6 +204,8 @@ pub enum Step {
 
     /// Waits until the invoice has this state.
     Ledger(&'static str),
+    /// The suite answers the first look-up, so that an instance's first Begin gets the permission.
+    LookUpIsAnswered,
     /// Waits until a Begin has got the invoice's first permission.
     Granted,
     /// Waits until no instance holds the invoice.

@@ -1,13 +1,13 @@
 //! The table of cases. Each invoice is 49.00 EUR. At the end of each case, the ledger must agree with
-//! the provider's books, and must not need a person.
+//! the provider's books, and must not need a person, unless the provider has charged twice.
 
 use billing_testkit::harness::own_charges::PaymentStatus::{
     Failed, Pending, Refunded, Returned, Succeeded,
 };
 use billing_testkit::harness::own_charges::TOTAL_MINOR;
 
-use crate::case::Reply::{Decline, HangUp, Payment, ServerError};
-use crate::case::Search::{Fails, Lags, Works};
+use crate::case::Reply::{Decline, HangUp, Payment, ServerError, Unexpected};
+use crate::case::Search::{Blind, Fails, Lags, Works};
 use crate::case::Step::*;
 use crate::case::Who::{Ana, Ben};
 use crate::case::{Case, LONG, Times};
@@ -87,6 +87,16 @@ pub const CASES: &[Case] = &[
     Case {
         name: "lost_reply_to_begin",
         times: LONG,
+        steps: &[
+            LookUpIsAnswered,
+            Disturb(Ana, Begin, FirstReply),
+            Calls(Ana, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "lost_ticket",
+        times: LONG,
         steps: &[Disturb(Ana, Begin, FirstReply), Calls(Ana, "paid")],
         kept: ONCE,
     },
@@ -107,6 +117,7 @@ pub const CASES: &[Case] = &[
         name: "all_replies_to_begin_lost",
         times: LONG,
         steps: &[
+            LookUpIsAnswered,
             Disturb(Ana, Begin, AllReplies),
             Starts(Ana),
             Granted,
@@ -208,6 +219,7 @@ pub const CASES: &[Case] = &[
             ..SHORT_FLIGHT
         },
         steps: &[
+            ChargesAnother(Ben),
             Sends(Ana),
             Kill(Ana),
             Ledger("outcome_unknown"),
@@ -259,6 +271,7 @@ pub const CASES: &[Case] = &[
         name: "sigterm_in_begin",
         times: LONG,
         steps: &[
+            LookUpIsAnswered,
             Disturb(Ana, Begin, DelayedReplies),
             Starts(Ana),
             Granted,
@@ -289,6 +302,7 @@ pub const CASES: &[Case] = &[
         name: "cancellation_and_exit_in_begin",
         times: LONG,
         steps: &[
+            LookUpIsAnswered,
             Disturb(Ana, Begin, DelayedReplies),
             Starts(Ana),
             Granted,
@@ -332,14 +346,31 @@ pub const CASES: &[Case] = &[
     },
     // The function.
     Case {
-        name: "exception_before_the_charge",
+        name: "no_answer_before_the_charge",
         times: SHORT_FLIGHT,
         steps: &[
+            ChargesAnother(Ben),
             Sends(Ana),
             Respond(ServerError),
-            GivesUp(Ana),
-            Ledger("outcome_unknown"),
+            Answers(Ana, "outcome_unknown"),
             WaitIsOver,
+            Calls(Ben, "paid"),
+        ],
+        kept: ONCE,
+    },
+    // After an exception, a task or a queue may still send the request.
+    Case {
+        name: "request_leaves_late",
+        times: SHORT_FLIGHT,
+        steps: &[
+            ChargesAnother(Ben),
+            Sends(Ana),
+            Respond(Unexpected),
+            GivesUp(Ana),
+            WaitIsOver,
+            Calls(Ben, "outcome_unknown"),
+            Listed,
+            Book(Succeeded),
             Calls(Ben, "paid"),
         ],
         kept: ONCE,
@@ -350,9 +381,12 @@ pub const CASES: &[Case] = &[
         steps: &[
             Sends(Ana),
             Book(Succeeded),
-            Respond(HangUp),
+            Respond(Unexpected),
             GivesUp(Ana),
+            SetSearch(Lags),
             WaitIsOver,
+            Calls(Ben, "outcome_unknown"),
+            SetSearch(Works),
             Calls(Ben, "paid"),
         ],
         kept: ONCE,
@@ -435,6 +469,7 @@ pub const CASES: &[Case] = &[
             ..LONG
         },
         steps: &[
+            LookUpIsAnswered,
             Disturb(Ana, Begin, DelayedReplies),
             Starts(Ana),
             Granted,
@@ -454,6 +489,7 @@ pub const CASES: &[Case] = &[
             ..LONG
         },
         steps: &[
+            LookUpIsAnswered,
             Disturb(Ana, Begin, DelayedReplies),
             Starts(Ana),
             Granted,
@@ -553,9 +589,108 @@ pub const CASES: &[Case] = &[
     },
     // Look-ups.
     Case {
+        name: "look_up_raises_before_the_first_attempt",
+        times: LONG,
+        steps: &[
+            SetSearch(Fails),
+            Starts(Ana),
+            GivesUp(Ana),
+            ProviderRequests(0),
+            Ledger("not_before"),
+            SetSearch(Works),
+            Calls(Ana, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "look_up_raises_after_the_charge",
+        times: LONG,
+        steps: &[
+            NewProvider,
+            Sends(Ana),
+            SetSearch(Fails),
+            Book(Succeeded),
+            Respond(Payment),
+            Answers(Ana, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "look_up_is_blind",
+        times: SHORT_FLIGHT,
+        steps: &[
+            SetSearch(Blind),
+            ChargesAnother(Ben),
+            Sends(Ana),
+            Book(Succeeded),
+            Respond(HangUp),
+            Answers(Ana, "outcome_unknown"),
+            WaitIsOver,
+            Calls(Ben, "outcome_unknown"),
+            SetSearch(Works),
+            Calls(Ben, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "payment_from_the_checkout",
+        times: LONG,
+        steps: &[BookCheckout, Calls(Ana, "paid"), ProviderRequests(0)],
+        kept: ONCE,
+    },
+    Case {
+        name: "ledger_is_new",
+        times: LONG,
+        steps: &[
+            UsesForeignLedger(Ben),
+            Calls(Ben, "paid"),
+            Calls(Ana, "paid"),
+            ProviderRequests(1),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "ledger_has_lost_a_payment",
+        times: LONG,
+        steps: &[
+            BookLost(1, Failed),
+            BookLost(2, Succeeded),
+            Calls(Ana, "paid"),
+            ProviderRequests(0),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "ledger_has_lost_a_decline",
+        times: LONG,
+        steps: &[
+            BookLost(1, Failed),
+            Sends(Ana),
+            Book(Succeeded),
+            Respond(Payment),
+            Answers(Ana, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "check_finds_a_hidden_resend",
+        times: SHORT_FLIGHT,
+        steps: &[
+            NewProvider,
+            Sends(Ana),
+            Book(Succeeded),
+            Respond(Payment),
+            Answers(Ana, "paid"),
+            BookAgain,
+            CallsUntilListed(Ben),
+        ],
+        kept: &[TOTAL_MINOR, TOTAL_MINOR],
+    },
+    Case {
         name: "look_up_lags",
         times: LONG,
         steps: &[
+            ChargesAnother(Ana),
             Sends(Ana),
             Book(Succeeded),
             Respond(HangUp),
@@ -608,6 +743,7 @@ pub const CASES: &[Case] = &[
         name: "outage",
         times: SHORT_FLIGHT,
         steps: &[
+            ChargesAnother(Ben),
             ProviderIsDown(true),
             RunIsPaused(Ana),
             ProviderIsDown(false),

@@ -3,8 +3,11 @@
 use std::path::Path;
 use std::rc::Rc;
 
-use anyhow::{Context, Result};
-use billing_client::Client;
+use anyhow::{Context, Result, bail};
+use billing_client::{Client, v1};
+use billing_proto::v1::answer_look_up_request::{Answer, NoPayment};
+use billing_proto::v1::own_charge_service_client::OwnChargeServiceClient;
+use billing_proto::v1::own_payment_service_client::OwnPaymentServiceClient;
 use billing_testkit::harness::{Cluster, ClusterOptions, FaultyDisks, Signal};
 use tokio::sync::{Mutex, OnceCell, watch};
 
@@ -19,6 +22,7 @@ pub struct Nodes {
     /// The suite's own view of the ledger.
     pub client: Client,
     pub ledger_name: String,
+    pub foreign_ledger_name: String,
     cluster: Mutex<Cluster>,
     foreign: Cluster,
     disks: Option<FaultyDisks>,
@@ -42,6 +46,7 @@ impl Nodes {
         Ok(Nodes {
             client: cluster.client.clone(),
             ledger_name: cluster.client.ledger(false).await?.ledger_name,
+            foreign_ledger_name: foreign.client.ledger(false).await?.ledger_name,
             cluster: Mutex::new(cluster),
             foreign,
             disks,
@@ -59,6 +64,25 @@ impl Nodes {
 
     pub fn foreign_address(&self) -> Address {
         address(&self.foreign, 1)
+    }
+
+    /// Sends this Begin to the leader, and answers its ticket with "no payment". The next Begin with
+    /// the same settings needs no look-up. No client stops there, so this makes the calls itself.
+    pub async fn answer_look_up(&self, begin: v1::BeginRequest) -> Result<()> {
+        let leader = format!("http://{}", self.addresses().await?[0].grpc);
+        let mut charges = OwnChargeServiceClient::connect(leader.clone()).await?;
+        let answer = charges.begin(begin).await?.into_inner().answer;
+        let Some(v1::begin_response::Answer::Refusal(state)) = answer else {
+            bail!("the cluster has asked for no look-up: {answer:?}");
+        };
+        let request = v1::AnswerLookUpRequest {
+            key: state.key,
+            ticket: state.look_up_ticket,
+            answer: Some(Answer::NoPayment(NoPayment::default())),
+        };
+        let mut payments = OwnPaymentServiceClient::connect(leader).await?;
+        payments.answer_look_up(request).await?;
+        Ok(())
     }
 
     pub async fn kill_leader(&self) -> Result<()> {

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use billing_client::v1::{self, ChargeReason};
-use billing_testkit::harness::own_charges::TOTAL_MINOR;
+use billing_env::Env;
+use billing_testkit::harness::own_charges::{PaymentStatus, TOTAL_MINOR};
+use billing_types::IdempotencyKey;
 use futures::future::select_all;
 use tokio::time::{sleep, timeout};
 
@@ -55,6 +57,7 @@ pub async fn play(
         instances: BTreeMap::new(),
         proxies: BTreeMap::new(),
         with_foreign_node: None,
+        on_foreign_ledger: None,
         winner: None,
         provider_address: provider.address.clone(),
         provider_proxy: Proxy::default(),
@@ -66,7 +69,7 @@ pub async fn play(
         .await
         .map_err(|error| anyhow!("{error:#}{}", run.end_of_log()));
     let kept = run.kept();
-    if kept.len() > 1 && !case.has_many_invoices() {
+    if kept.len() > case.kept.len().max(1) && !case.has_many_invoices() {
         let error = result
             .err()
             .unwrap_or_else(|| anyhow!("after the last step"));
@@ -90,6 +93,7 @@ struct CaseRun<'a> {
     /// An instance without a proxy calls the nodes directly.
     proxies: BTreeMap<Who, Proxy>,
     with_foreign_node: Option<Who>,
+    on_foreign_ledger: Option<Who>,
     /// The instance that has got the permission in [`Step::Race`].
     winner: Option<Who>,
     provider: Provider,
@@ -141,16 +145,20 @@ impl CaseRun<'_> {
             kept == owed,
             "the provider has kept {kept:?}, and not {owed:?}"
         );
-        ensure!(
-            invoice.paid_minor - invoice.refunded_minor == kept.iter().sum::<i64>(),
-            "the provider has kept {kept:?}, but the ledger has {invoice:?}"
-        );
-        ensure!(!invoice.needs_person, "a person is needed: {invoice:?}");
+        if !self.case.has_hidden_resend() {
+            ensure!(
+                invoice.paid_minor - invoice.refunded_minor == kept.iter().sum::<i64>(),
+                "the provider has kept {kept:?}, but the ledger has {invoice:?}"
+            );
+            ensure!(!invoice.needs_person, "a person is needed: {invoice:?}");
+        }
         ensure!(
             self.proxies.values().all(Proxy::has_hit),
             "the network's fault has hit no call"
         );
-        self.provider.state().check_search_was_hit()
+        let provider = self.provider.state();
+        provider.check_references()?;
+        provider.check_search_was_hit()
     }
 
     async fn step(&mut self, step: Step) -> Result<()> {
@@ -178,6 +186,20 @@ impl CaseRun<'_> {
             Step::Returns(who) => {
                 let answer = self.running(who)?.answer().await?;
                 ensure!(answer != "paid", "the answer is {answer:?}");
+            }
+            Step::ChargesAnother(who) => {
+                let command = format!("charge {}-another {TOTAL_MINOR} 1", self.invoice_id);
+                self.tell(who, &command).await?;
+                self.expect_answer(who, "paid").await?;
+                self.provider.state().requests = 0;
+            }
+            Step::CallsUntilListed(who) => {
+                while !self.invoice().await?.needs_person {
+                    sleep(CALL_AGAIN_AFTER).await;
+                    self.start_charge(who).await?;
+                    let answer = self.running(who)?.answer().await?;
+                    ensure!(!answer.starts_with("error"), "the answer is {answer:?}");
+                }
             }
             Step::States(total_minor, version) => {
                 self.total_minor = total_minor;
@@ -211,6 +233,20 @@ impl CaseRun<'_> {
 
             Step::ProviderIsDown(is_down) => self.provider.state().is_down = is_down,
             Step::Book(status) => self.provider.state().book(status)?,
+            Step::BookAgain => self.provider.state().book_again()?,
+            Step::BookCheckout => {
+                let mut provider = self.provider.state();
+                provider.book_earlier(&self.invoice_id, String::new(), PaymentStatus::Succeeded);
+            }
+            Step::BookLost(number, status) => {
+                let ledger_id = client.ledger(false).await?.ledger_id;
+                let key = format!("{ledger_id}.{number}.{}", self.invoice_id);
+                let reference = IdempotencyKey::parse(&key)?.reference();
+                let mut provider = self.provider.state();
+                provider.book_earlier(&self.invoice_id, reference, status);
+            }
+            // `provider_name` has read this step.
+            Step::NewProvider => {}
             Step::Respond(reply) => self.provider.state().respond(reply)?,
             Step::SetSearch(search) => self.provider.state().set_search(search)?,
             Step::KeepConnections => {
@@ -234,6 +270,7 @@ impl CaseRun<'_> {
             Step::Hit(who) => until(async || Ok(self.proxies[&who].has_hit())).await?,
             Step::Mend(who) => self.proxies[&who].mend(),
             Step::ForeignNodeFirst(who) => self.with_foreign_node = Some(who),
+            Step::UsesForeignLedger(who) => self.on_foreign_ledger = Some(who),
             Step::CountRequests(who) => drop(self.proxies.insert(who, Proxy::default())),
             Step::FewRequests(who) => self.burst.check_requests(self.proxies[&who].requests())?,
             Step::SlowDisks => self.leader_fault.inject(self.nodes.slow_disks()).await?,
@@ -243,8 +280,14 @@ impl CaseRun<'_> {
             Step::Ledger(reason) => {
                 until(async || Ok(reason_word(self.state().await?.reason()) == reason)).await?
             }
-            // The same log entry states the invoice and grants the permission.
-            Step::Granted => until(async || Ok(self.invoice().await.is_ok())).await?,
+            Step::LookUpIsAnswered => self.nodes.answer_look_up(self.begin_request()).await?,
+            Step::Granted => {
+                let has_attempt = async || {
+                    let invoice = client.get_invoice(&self.invoice_id, false).await?;
+                    Ok(invoice.attempts > 0)
+                };
+                until(has_attempt).await?;
+            }
             Step::LeaseIsOver => {
                 until(async || Ok(self.state().await?.reason() != ChargeReason::Held)).await?
             }
@@ -274,6 +317,32 @@ impl CaseRun<'_> {
             }
         }
         Ok(())
+    }
+
+    fn provider_name(&self) -> &str {
+        if self.case.names_provider() {
+            &self.invoice_id
+        } else {
+            ""
+        }
+    }
+
+    /// The Begin that an adapter sends for the invoice, without its times.
+    fn begin_request(&self) -> v1::BeginRequest {
+        v1::BeginRequest {
+            invoice_id: self.invoice_id.clone(),
+            total_minor: self.total_minor,
+            currency: "EUR".to_owned(),
+            customer_id: "cus_42".to_owned(),
+            version: Some(self.version),
+            holder: "suite".to_owned(),
+            request_id: Env::real().random.id().to_vec(),
+            provider: self.provider_name().to_owned(),
+            sends_reference: true,
+            has_look_up: true,
+            in_flight_ms: self.case.times.in_flight_ms,
+            ..Default::default()
+        }
     }
 
     async fn start_charge(&mut self, who: Who) -> Result<()> {
@@ -351,6 +420,11 @@ impl CaseRun<'_> {
         if self.with_foreign_node == Some(who) {
             addresses.insert(0, self.nodes.foreign_address());
         }
+        let mut ledger_name = &self.nodes.ledger_name;
+        if self.on_foreign_ledger == Some(who) {
+            addresses = vec![self.nodes.foreign_address()];
+            ledger_name = &self.nodes.foreign_ledger_name;
+        }
         if let Some(proxy) = self.proxies.get_mut(&who) {
             for node in &mut addresses {
                 node.grpc = proxy.listen(&node.grpc, Protocol::Grpc).await?;
@@ -363,18 +437,13 @@ impl CaseRun<'_> {
             .unzip();
         let shared = self.case.times;
         let own = if who == Who::Ana { shared } else { LONG };
-        let provider_name = if self.case.has_outage() {
-            self.invoice_id.as_str()
-        } else {
-            ""
-        };
         let mut command = self.adapter.command(&self.folder)?;
         command
             .env("BILLINGD_ENDPOINTS", endpoints.join(","))
             .env("BILLINGD_URLS", urls.join(","))
-            .env("BILLINGD_LEDGER", &self.nodes.ledger_name)
+            .env("BILLINGD_LEDGER", ledger_name)
             .env("PROVIDER_URL", format!("http://{}", self.provider_address))
-            .env("PROVIDER_NAME", provider_name)
+            .env("PROVIDER_NAME", self.provider_name())
             .env("PROVIDER_TIMEOUT_MS", own.provider_timeout_ms.to_string())
             .env("TTL_MS", own.ttl_ms.to_string())
             .env("SEND_WINDOW_MS", own.send_window_ms.to_string())
@@ -386,7 +455,7 @@ impl CaseRun<'_> {
     }
 
     fn kept(&self) -> Vec<i64> {
-        self.provider.state().books.kept()
+        self.provider.state().books.kept_of(&self.invoice_id)
     }
 
     async fn invoice(&self) -> Result<v1::OwnInvoice> {

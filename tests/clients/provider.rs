@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use anyhow::{Context, Result, ensure};
 use billing_testkit::harness::own_charges::provider::{Action, Call, Charge, serve};
-use billing_testkit::harness::own_charges::{PaymentStatus, ProviderBooks};
+use billing_testkit::harness::own_charges::{PaymentStatus, ProviderBooks, TOTAL_MINOR};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
@@ -29,7 +29,7 @@ pub struct ProviderState {
     pub books: ProviderBooks,
     /// The next request is held, and clears this.
     pub holds_next: bool,
-    /// Each request gets status 503.
+    /// Each request to charge gets status 503.
     pub is_down: bool,
     /// The requests to charge that have come.
     pub requests: usize,
@@ -39,6 +39,9 @@ pub struct ProviderState {
     is_search_hit: bool,
     has_keys: bool,
     held: Option<HeldRequest>,
+    /// The references of attempts that the ledger has lost.
+    lost_references: Vec<String>,
+    has_repeated_reference: bool,
 }
 
 struct HeldRequest {
@@ -84,11 +87,12 @@ impl Provider {
 
 impl ProviderState {
     fn serve(&mut self, call: Call) {
-        if matches!(call.action, Action::Charge(_)) {
+        if let Action::Charge(charge) = &call.action {
             self.requests += 1;
+            self.has_repeated_reference |= self.lost_references.contains(&charge.reference);
         }
         let response = match call.action {
-            Action::Charge(_) | Action::Search(_) if self.is_down => (503, json!({})),
+            Action::Charge(_) if self.is_down => (503, json!({})),
             Action::Charge(charge) if self.holds_next => {
                 self.holds_next = false;
                 self.held = Some(HeldRequest {
@@ -102,20 +106,23 @@ impl ProviderState {
                 let id = self.books.charge(charge, self.has_keys);
                 (200, json!({"id": id, "status": "succeeded"}))
             }
-            Action::Search(reference) => {
-                self.is_search_hit = true;
-                match self.search {
-                    Search::Works => (200, self.books.search(&reference)),
-                    Search::Lags => (200, json!({"payments": []})),
-                    Search::Fails => (500, json!({"payments": []})),
-                }
-            }
+            Action::Search(reference) => self.look_up(|books| books.search(&reference)),
+            Action::SearchInvoice(id) => self.look_up(|books| books.search_invoice(&id)),
             Action::ListReturns => (404, json!({})),
         };
         match &mut self.delayed {
             Some(delayed) => delayed.push((call.answer, response)),
             // Here and below, the caller may have given up.
             None => drop(call.answer.send(response)),
+        }
+    }
+
+    fn look_up(&mut self, search: impl FnOnce(&mut ProviderBooks) -> Value) -> (u16, Value) {
+        self.is_search_hit = true;
+        match self.search {
+            Search::Works => (200, search(&mut self.books)),
+            Search::Lags | Search::Blind => (200, json!({"payments": []})),
+            Search::Fails => (500, json!({"payments": []})),
         }
     }
 
@@ -167,6 +174,33 @@ impl ProviderState {
         Ok(())
     }
 
+    /// Makes a second payment for the held request.
+    pub fn book_again(&mut self) -> Result<()> {
+        self.held.as_mut().context("no request is held")?.payment = None;
+        self.book(PaymentStatus::Succeeded)
+    }
+
+    /// Makes a payment for which no request has come in this case. An empty `reference` is none.
+    pub fn book_earlier(&mut self, invoice_id: &str, reference: String, status: PaymentStatus) {
+        self.lost_references.push(reference.clone());
+        let charge = Charge {
+            invoice_id: invoice_id.to_owned(),
+            amount_minor: TOTAL_MINOR,
+            reference,
+        };
+        let id = self.books.charge(charge, false);
+        self.books.set_status(&id, status);
+    }
+
+    /// Fails if a request has had the reference of a lost attempt.
+    pub fn check_references(&self) -> Result<()> {
+        ensure!(
+            !self.has_repeated_reference,
+            "one reference names two attempts"
+        );
+        Ok(())
+    }
+
     /// Ends the held request.
     pub fn respond(&mut self, reply: Reply) -> Result<()> {
         let held = self.held.as_mut().context("no request is held")?;
@@ -184,6 +218,7 @@ impl ProviderState {
                 None => (402, json!({"code": "no_funds"})),
             },
             Reply::ServerError => (500, json!({})),
+            Reply::Unexpected => (409, json!({})),
             Reply::HangUp => return Ok(()),
         };
         let _ = answer.send(response);

@@ -28,10 +28,15 @@ def report_as_not_sent(charge: Charge, error: BaseException) -> None:
     charge._returned = billingd.NotSent(type(error).__name__, retry_in=1)
 
 
+def report_as_no_answer(charge: Charge, error: BaseException) -> None:
+    charge._returned = billingd.NoAnswer(type(error).__name__)
+
+
 FAULTS: dict[str, tuple[str, object]] = {
     "derived-request-id": ("_next_copy", derive_request_id),
     "derived-request-id-and-shared-name": ("_next_copy", also_share_name),
     "exception-as-not-sent": ("_note_exception", report_as_not_sent),
+    "exception-as-no-answer": ("_note_exception", report_as_no_answer),
 }
 
 with patch.object(Charge, *FAULTS[sys.argv[1]]):

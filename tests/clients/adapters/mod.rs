@@ -38,6 +38,11 @@ pub const MISTAKES: &[Mistake] = &[
         case: "exception_after_the_charge",
         failure: "charged twice",
     },
+    Mistake {
+        name: "exception-as-no-answer",
+        case: "request_leaves_late",
+        failure: r#"Calls(Ben, "outcome_unknown"): the answer is "paid""#,
+    },
 ];
 
 #[derive(Clone, Copy)]

@@ -28,12 +28,12 @@ def call_provider(path: str, body: bytes | None = None) -> Any:
         return json.load(response)
 
 
-def status_of(status: str, payment_id: str, amount: Any = None) -> Any:
+def status_of(status: str, payment_id: str, amount: Any = None, currency: Any = None) -> Any:
     match status:
         case "succeeded":
-            return billingd.Charged(payment_id, amount_minor=amount)
+            return billingd.Charged(payment_id, amount_minor=amount, currency=currency)
         case "pending":
-            return billingd.Pending(payment_id)
+            return billingd.Pending(payment_id, currency=currency)
         case "failed":
             return billingd.Failed(payment_id, "no_funds", retry_in=1)
         case "returned":
@@ -46,9 +46,9 @@ def status_of(status: str, payment_id: str, amount: Any = None) -> Any:
             )
 
 
-def send(invoice_id: str, permission: billingd.Permission) -> Any:
+def send(permission: billingd.Permission) -> Any:
     body = {
-        "invoice_id": invoice_id,
+        "invoice_id": permission.invoice_id,
         "amount_minor": permission.amount_minor,
         "reference": permission.reference,
     }
@@ -68,13 +68,17 @@ def send(invoice_id: str, permission: billingd.Permission) -> Any:
     return status_of(payment["status"], payment["id"])
 
 
-def look_up(attempt: billingd.LookUp) -> Any:
-    found = call_provider(f"/payments?reference={attempt.reference}")["payments"]
-    for status in "succeeded", "pending", "failed":
-        for payment in found:
-            if payment["status"] == status:
-                return status_of(status, payment["id"])
-    return status_of(found[0]["status"], found[0]["id"]) if found else billingd.NoPayment()
+def look_up(asked: billingd.LookUp) -> list[billingd.Found]:
+    return [
+        billingd.Found(
+            status_of(
+                payment["status"], payment["id"], payment["amount_minor"], payment["currency"]
+            ),
+            reference=payment["reference"],
+            customer_id=payment["customer_id"],
+        )
+        for payment in call_provider(f"/payments?invoice_id={asked.invoice_id}")["payments"]
+    ]
 
 
 def charge(invoice_id: str, total_minor: int, version: int) -> billingd.ChargeResult:
@@ -84,7 +88,7 @@ def charge(invoice_id: str, total_minor: int, version: int) -> billingd.ChargeRe
         currency="EUR",
         customer_id="cus_42",
         version=version,
-        send=lambda permission: send(invoice_id, permission),
+        send=send,
         provider=os.environ["PROVIDER_NAME"] or None,
         sends_reference=True,
         look_up=look_up,

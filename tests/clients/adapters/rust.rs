@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail};
 use billing_client::{
-    ChargeOutcome, Client, LookUp, LookUpOutcome, OwnCharge, PaymentFailure, PaymentNews,
+    ChargeOutcome, Client, Found, LookUp, LookUpOutcome, OwnCharge, PaymentFailure, PaymentNews,
     PaymentStatus, Permission, v1,
 };
 use billing_testkit::http::{Request, Response};
@@ -100,7 +100,6 @@ async fn charge(client: &Client, id: &str, total: i64, version: u64) -> Result<v
         charge = charge.keys_honoured(time("KEYS_HONOURED_MS")?);
     }
     let holder = format!("rust-{}", std::process::id());
-    let send = |permission| send(id, permission);
     let result = client.charge_once_with_look_up(&charge, &holder, send, look_up);
     Ok(result.await?.state.reason())
 }
@@ -122,61 +121,74 @@ async fn burst(client: &Client, prefix: &str, count: usize, total: i64) -> usize
     paid
 }
 
-async fn send(invoice_id: &str, permission: Permission) -> Result<ChargeOutcome, AnyError> {
+async fn send(permission: Permission) -> Result<ChargeOutcome, AnyError> {
     let request = Request::new("POST /charges").json(&json!({
-        "invoice_id": invoice_id,
+        "invoice_id": permission.invoice_id(),
         "amount_minor": permission.amount_minor(),
         "reference": permission.reference(),
     }));
-    let response = call_provider(request).await?;
+    let Ok(response) = call_provider(request).await else {
+        return Ok(ChargeOutcome::no_answer("no response"));
+    };
     let body = response.json()?;
-    match (response.status, body["status"].as_str()) {
-        (200, Some("succeeded")) => Ok(ChargeOutcome::charged(text(&body, "id")?)),
-        (200, Some("pending")) => Ok(ChargeOutcome::Pending {
-            payment_id: text(&body, "id")?.to_owned(),
-            expected_in: None,
-        }),
-        (402, _) if body["payment_id"].is_string() => {
+    match response.status {
+        200 => Ok(ChargeOutcome::from(status_of(&body)?).currency(permission.currency())),
+        402 if body["payment_id"].is_string() => {
             let failed = PaymentStatus::Failed {
                 payment_id: text(&body, "payment_id")?.to_owned(),
                 failure: failure(),
             };
             Ok(failed.into())
         }
-        (402, _) => Ok(ChargeOutcome::Declined {
+        402 => Ok(ChargeOutcome::Declined {
             code: text(&body, "code")?.to_owned(),
             retry_in: Some(RETRY_IN),
         }),
+        500..600 => Ok(ChargeOutcome::no_answer("a server error")),
         _ => Err(response.to_string().into()),
     }
 }
 
-async fn look_up(attempt: LookUp) -> Result<LookUpOutcome, AnyError> {
-    let reference = attempt.reference().context("no reference")?;
-    let request = Request::new(&format!("GET /payments?reference={reference}"));
+async fn look_up(asked: LookUp) -> Result<LookUpOutcome, AnyError> {
+    let request = Request::new(&format!("GET /payments?invoice_id={}", asked.invoice_id()));
     let body = call_provider(request).await?.ok()?.json()?;
-    // After a restore, one reference can name several payments.
-    let rank = |payment: &&serde_json::Value| match payment["status"].as_str() {
-        Some("succeeded") => 0,
-        Some("failed") => 2,
-        _ => 1,
-    };
     let payments = body["payments"].as_array().context("no list")?;
-    let Some(payment) = payments.iter().min_by_key(rank) else {
-        return Ok(LookUpOutcome::NoPayment);
-    };
+    let all: Result<Vec<Found>> = payments.iter().map(found).collect();
+    Ok(all?.into())
+}
+
+fn found(payment: &Value) -> Result<Found> {
     let id = text(payment, "id")?;
+    let back = format!("back_{id}");
+    let amount = payment["amount_minor"].as_i64().context("no amount")?;
+    let reference = payment["reference"].as_str();
+    let found = match text(payment, "status")? {
+        "returned" => Found::returned(id, &back, amount, reference),
+        "refunded" => Found::refunded(id, &back, amount, reference),
+        _ => Found::new(status_of(payment)?, reference),
+    };
+    Ok(found
+        .customer_id(text(payment, "customer_id")?)
+        .currency(text(payment, "currency")?))
+}
+
+fn status_of(payment: &Value) -> Result<PaymentStatus> {
+    let payment_id = text(payment, "id")?.to_owned();
     match text(payment, "status")? {
-        "succeeded" => Ok(LookUpOutcome::charged(id)),
-        "pending" => Ok(LookUpOutcome::pending(id)),
-        "failed" => Ok(LookUpOutcome::Failed {
-            payment_id: id.to_owned(),
+        "succeeded" => Ok(PaymentStatus::Charged {
+            payment_id,
+            amount_minor: payment["amount_minor"].as_i64(),
+        }),
+        "pending" => Ok(PaymentStatus::pending(&payment_id)),
+        "failed" => Ok(PaymentStatus::Failed {
+            payment_id,
             failure: failure(),
         }),
-        status => Err(status.into()),
+        status => bail!("an unknown status: {status}"),
     }
 }
 
+/// The time-out drops the request's future, which closes its connection.
 async fn call_provider(request: Request) -> Result<Response, AnyError> {
     let url = env::var("PROVIDER_URL")?;
     let response = request.send(url.trim_start_matches("http://"));

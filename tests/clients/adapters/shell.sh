@@ -4,27 +4,55 @@
 set -u
 export BILLINGCTL_ENDPOINTS=$BILLINGD_ENDPOINTS BILLINGCTL_LEDGER=$BILLINGD_LEDGER
 
-# Calls the provider, and writes the outcome file. Arguments: the path, and flags of curl.
+# Prints the provider's response, a space and its status. Arguments: the path, and flags of curl.
 call_provider() {
-  answer=$(curl -q -sS --max-time $((PROVIDER_TIMEOUT_MS / 1000)) -w ' %{http_code}' "$PROVIDER_URL$1" "${@:2}") || exit
-  # Of a look-up's list, keep the payment that has succeeded, or else the one that runs.
-  for status in succeeded pending; do
-    best='\{[^{}]*"'$status'"[^{}]*\}'
-    [[ $answer =~ $best ]] && answer="${BASH_REMATCH[0]} ${answer##* }"
+  curl -q -sS --max-time $((PROVIDER_TIMEOUT_MS / 1000)) -w ' %{http_code}' "$PROVIDER_URL$1" "${@:2}"
+}
+
+# Sets `fields` to those of a flat JSON object. A null is left out.
+read_fields() {
+  local rest=$1
+  declare -gA fields=()
+  while [[ $rest =~ \"([a-z_]+)\":\"?([^\",}]*)(.*) ]]; do
+    [[ ${BASH_REMATCH[2]} == null ]] || fields[${BASH_REMATCH[1]}]=${BASH_REMATCH[2]}
+    rest=${BASH_REMATCH[3]}
   done
-  [[ $answer =~ \"(id|code)\":\"([^\"]*) ]] && word=${BASH_REMATCH[2]}
-  case $answer in
-    *'"succeeded"'*' 200') echo "charged $word" ;;
-    *'"pending"'*' 200') echo "pending $word" ;;
-    *'"failed"'*' 200') echo "payment_failed $word no_funds retry=1s" ;;
-    '{"payments":[]} 200') echo no_payment ;;
-    *'"payment_id":"'*' 402')
-      payment=${answer#*'"payment_id":"'}
-      echo "payment_failed ${payment%%'"'*} $word retry=1s"
-      ;;
-    *' 402') echo "declined $word retry=1s" ;;
+}
+
+# Prints the status of the payment in `fields`, without the end of the line.
+print_status() {
+  local id=${fields[id]} amount=${fields[amount_minor]-}
+  case ${fields[status]} in
+    succeeded) echo -n "charged $id${amount:+ amount_minor=$amount currency=${fields[currency]}}" ;;
+    pending) echo -n "pending $id" ;;
+    failed) echo -n "payment_failed $id no_funds retry=1s" ;;
+    returned | refunded) echo -n "${fields[status]} $id back_$id amount_minor=$amount" ;;
     *) exit 1 ;;
-  esac >"$BILLING_OUTCOME"
+  esac
+}
+
+send() {
+  local body="{\"invoice_id\": \"$BILLING_INVOICE\", \"amount_minor\": $BILLING_AMOUNT_MINOR, \"reference\": \"$BILLING_REFERENCE\"}"
+  answer=$(call_provider /charges --json "$body") || answer=failed
+  read_fields "$answer"
+  case $answer in
+    *' 200') print_status ;;
+    *'"payment_id"'*' 402') echo "payment_failed ${fields[payment_id]} ${fields[code]} retry=1s" ;;
+    *' 402') echo "declined ${fields[code]} retry=1s" ;;
+    failed | *' 5'??) echo no_answer ;;
+    *) exit 1 ;;
+  esac
+}
+
+look_up() {
+  rest=$(call_provider "/payments?invoice_id=$BILLING_INVOICE" --fail) || exit
+  [[ $rest != '{"payments":[]} 200' ]] || echo no_payment
+  while [[ $rest =~ [[,](\{[^{}]*\})(.*) ]]; do
+    rest=${BASH_REMATCH[2]}
+    read_fields "${BASH_REMATCH[1]}"
+    print_status
+    echo " reference=${fields[reference]-} customer_id=${fields[customer_id]}"
+  done
 }
 
 decimal() { printf '%d.%02d' $(($1 / 100)) $(($1 % 100)); }
@@ -61,10 +89,9 @@ news() {
 case ${1-} in
   send)
     trap '' TERM # A deployment lets the request finish.
-    call_provider /charges --json \
-      "{\"invoice_id\": \"$BILLING_INVOICE\", \"amount_minor\": $BILLING_AMOUNT_MINOR, \"reference\": \"$BILLING_REFERENCE\"}"
+    send >"$BILLING_OUTCOME"
     ;;
-  look-up) call_provider "/payments?reference=$BILLING_REFERENCE" ;;
+  look-up) look_up >"$BILLING_OUTCOME" ;;
   *)
     mkfifo "result-$$"
     trap 'kill -TERM %charge; wait; exit' TERM

@@ -5,6 +5,7 @@ mod attempts;
 mod calls;
 mod fake;
 mod leases;
+mod look_ups;
 mod own_charges;
 mod pipeline;
 mod release;
