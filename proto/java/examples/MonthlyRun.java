@@ -144,7 +144,7 @@ public final class MonthlyRun {
             String customerId,
             Long amountMinor,
             String currency,
-            String updatedAt) {
+            String statusAt) {
         PaymentStatus toStatus() {
             return switch (status) {
                 case "succeeded" -> new Charged(id, amountMinor, currency);
@@ -155,7 +155,7 @@ public final class MonthlyRun {
         }
 
         Found toFound() {
-            Instant at = updatedAt == null ? null : Instant.parse(updatedAt);
+            Instant at = statusAt == null ? null : Instant.parse(statusAt);
             return new Found(toStatus(), reference, at, customerId);
         }
     }

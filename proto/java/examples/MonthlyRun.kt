@@ -166,7 +166,7 @@ class HttpProvider(
         // Read all pages, if your provider has them.
         val reply = JsonParser.parseString(response.body()).asJsonObject
         return reply.getAsJsonArray("payments").map { it.asJsonObject }.map { payment ->
-            val at = payment.text("updated_at")?.let(Instant::parse)
+            val at = payment.text("status_at")?.let(Instant::parse)
             Found(statusOf(payment), payment.text("reference"), at, payment.text("customer_id"))
         }
     }

@@ -379,7 +379,8 @@ class Charge:
         # The cluster has measured both times when it applied the copy that was answered.
         granted = response.permission
         self._lease_until = sent_at + usable(granted.expires_in_ms / 1000)
-        self._permission = Permission(granted, sent_at + usable(granted.send_within_ms / 1000))
+        send_until = sent_at + usable(granted.send_within_ms / 1000)
+        self._permission = Permission(granted, self._request.begin, send_until)
         return self._permission
 
     def _next_copy(self) -> bytes:

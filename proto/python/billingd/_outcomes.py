@@ -118,14 +118,14 @@ class Permission:
     continued: bool
     """An earlier holder may have sent the same key. Only with `keys_honoured`."""
 
-    def __init__(self, granted: Any, send_until: float) -> None:
+    def __init__(self, granted: Any, begin: Any, send_until: float) -> None:
         self._key: str = granted.key
         self._reference: str = granted.reference
         self._names_read: set[str] = set()
-        self.invoice_id = granted.invoice_id
-        self.customer_id = granted.customer_id
+        self.invoice_id = begin.invoice_id
+        self.customer_id = begin.customer_id
         self.amount_minor = granted.amount_minor
-        self.currency = granted.currency
+        self.currency = begin.currency
         self.token = granted.token
         self.continued = granted.continued
         self._send_until = send_until

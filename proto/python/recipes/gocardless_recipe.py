@@ -159,19 +159,19 @@ def found(payment: Any, customer_id: str | None) -> list[billingd.Found]:
 
 
 def look_up(invoice: Invoice, attempt: billingd.LookUp) -> list[billingd.Found]:
-    answer = []
+    answer: dict[str, list[billingd.Found]] = {}
     if attempt.payment_id:
         known = api.payments.get(attempt.payment_id)
         if known.status in RUNNING:
             return [billingd.Found(pending(known), reference=known.metadata.get("reference"))]
-        answer = found(known, None)
+        answer[known.id] = found(known, None)
     # Search by the customer, because the mandate may have changed. `list` has only one page.
     since = f"{invoice.search_since.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}"
     query = {"customer": attempt.customer_id, "created_at[gte]": since, "limit": 500}
     for payment in api.payments.all(query):
-        if is_asked_for(payment.metadata, attempt) and payment.id != attempt.payment_id:
-            answer += found(payment, attempt.customer_id)
-    return answer
+        if is_asked_for(payment.metadata, attempt):
+            answer[payment.id] = found(payment, attempt.customer_id)
+    return [one for history in answer.values() for one in history]
 
 
 def report(payment: Any, news: News | None, at: datetime) -> None:

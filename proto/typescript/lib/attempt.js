@@ -102,9 +102,9 @@ class Attempt {
       }
     };
     return {
-      invoiceId: granted.invoice_id,
-      customerId: granted.customer_id,
-      currency: granted.currency,
+      invoiceId: this.#charge.invoiceId,
+      customerId: this.#charge.customerId,
+      currency: this.#charge.currency,
       token: granted.token,
       continued: granted.continued,
       // A JSON logger must not count as a reader of both names.

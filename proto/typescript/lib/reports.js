@@ -94,7 +94,7 @@ function reportOf(outcome, askedMinor, warn) {
     } catch (error) {
       warn(`an outcome has an unusable field: ${error}`);
       if (name === "never") fields.never = Boolean(value);
-      isAmountInDoubt ||= outcome.kind === "charged" && name !== "paymentId";
+      isAmountInDoubt ||= outcome.kind === "charged" ? name !== "paymentId" : name === "currency";
     }
   }
   if (isAmountInDoubt) {

@@ -70,7 +70,7 @@ export async function readmeCharges(cwd, [program, ...flags], losesReply) {
       const failure = { id: `failed_${id}`, status: "failed", code: "no_funds" };
       return response.end(JSON.stringify({ payments: [failure, ...payments] }));
     }
-    const payment = { ...Object(await json(request)), status: "succeeded", updated_at: new Date() };
+    const payment = { ...Object(await json(request)), status: "succeeded", status_at: new Date() };
     books.push({ ...payment, id: `pay_${books.length}` });
     if (losesReply && books.length === 2) {
       assert(isReused, "a fresh connection");

@@ -18,11 +18,11 @@ final class Attempt {
     /** The payment of a {@link Failed} that is reported as a decline, or null. */
     private String failedPaymentId;
 
-    Attempt(Nodes nodes, RunningCharges running, ChargeRequest request, Reply granted) {
+    Attempt(Nodes nodes, RunningCharges running, ChargeRequest request, Json begin, Reply granted) {
         this.nodes = nodes;
         this.running = running;
         this.request = request;
-        this.permission = new Permission(granted.body(), granted.sentAt());
+        this.permission = new Permission(begin, granted.body(), granted.sentAt());
         this.key = granted.body().text("key");
         this.token = granted.body().text("token");
         this.renewals = new Renewals(nodes, request.invoiceId(), granted);

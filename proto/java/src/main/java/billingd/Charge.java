@@ -42,7 +42,7 @@ record Charge(Nodes nodes, RunningCharges running, ChargeRequest request, Json d
     }
 
     private ChargeResponse attempt(Reply granted, ChargeFunction send) throws Exception {
-        Attempt attempt = new Attempt(nodes, running, request, granted);
+        Attempt attempt = new Attempt(nodes, running, request, request.fields(defaults), granted);
         Json finished = attempt.run(send);
         boolean isEnding = running.isStopped() || Thread.currentThread().isInterrupted();
         boolean mayCheck = asksForLookUp(finished) && !isEnding;
@@ -86,8 +86,8 @@ record Charge(Nodes nodes, RunningCharges running, ChargeRequest request, Json d
     private Json checkPayment(Json asked) throws Exception {
         try {
             return lookUp(asked, "").orElse(asked);
-        } catch (Exception failure) {
-            if (Thread.currentThread().isInterrupted()) {
+        } catch (Exception | Error failure) {
+            if (Thread.currentThread().isInterrupted() || failure instanceof VirtualMachineError) {
                 throw failure;
             }
             // Only the class's name, because an exception's text can contain a secret.

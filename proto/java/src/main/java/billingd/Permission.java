@@ -9,30 +9,32 @@ import java.util.Set;
  * reference and the amount throw in other threads, so that a task in a queue cannot charge later.
  */
 public final class Permission {
+    private final Json request;
     private final Json granted;
     private final Deadline sendUntil;
     private final Thread caller = Thread.currentThread();
     private final Set<String> namesRead = new HashSet<>();
     private boolean hasEnded;
 
-    Permission(Json granted, Deadline sentAt) {
+    Permission(Json request, Json granted, Deadline sentAt) {
+        this.request = request;
         this.granted = granted;
         this.sendUntil = sentAt.plusUsable(granted.duration("send_within_ms"));
     }
 
     /** Give it to the provider too, so that your look-up finds all payments of the invoice. */
     public String invoiceId() {
-        return granted.text("invoice_id");
+        return request.text("invoice_id");
     }
 
     /** The customer to charge. */
     public String customerId() {
-        return granted.text("customer_id");
+        return request.text("customer_id");
     }
 
     /** The ISO 4217 code of the amount. */
     public String currency() {
-        return granted.text("currency");
+        return request.text("currency");
     }
 
     /** Names the attempt. Give it to the provider, so that you can find the payment by it. */

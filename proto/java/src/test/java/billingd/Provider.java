@@ -54,7 +54,7 @@ final class Provider implements AutoCloseable {
             String[] reply = (customer.contains(":") ? customer : "200:succeeded").split(":");
             Json payment = charge.put("id", "pay_" + id).put("status", reply[1]);
             if (reply[0].equals("200")) {
-                payments.add(payment.put("updated_at", Instant.now().toString()));
+                payments.add(payment.put("status_at", Instant.now().toString()));
             }
             if (id.startsWith("lost")) {
                 hasLostOnReusedConnection |= isReused;
