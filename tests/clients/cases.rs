@@ -104,6 +104,7 @@ pub const CASES: &[Case] = &[
         name: "lost_reply_to_a_rivals_begin",
         times: LONG,
         steps: &[
+            LookUpIsAnswered,
             Sends(Ana),
             Book(Succeeded),
             Disturb(Ben, Begin, FirstReply),

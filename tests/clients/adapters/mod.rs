@@ -21,11 +21,11 @@ pub struct Mistake {
 }
 
 pub const MISTAKES: &[Mistake] = &[
-    // The first attempt uses the id up, so the invoice stays unpaid after a decline.
+    // The Begin that asks for the look-up uses the id up, so the invoice stays unpaid.
     Mistake {
         name: "derived-request-id",
         case: "decline_and_late_fee",
-        failure: "step 6, Sends(Ana): no request has come",
+        failure: "step 1, Sends(Ana): no request has come",
     },
     // Only the holder's name lets the ledger tell two requests with the same id apart.
     Mistake {

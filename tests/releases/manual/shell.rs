@@ -117,9 +117,12 @@ async fn daily_work(shop: &mut Shop) -> Result<()> {
     let defer = shop.manual.take(DAILY_WORK, "invoice defer")?;
     follow_page(shop, DAILY_WORK).await?;
 
-    // The page has closed its own invoices by now. This script reports no outcome.
+    // The page has closed its own invoices by now. Only today's `billingctl` can report that a
+    // request is over, so that the operator need not confirm it in a terminal.
+    let todays = binary("billingctl")?;
+    let script = "sh -c 'echo no_answer > $BILLING_OUTCOME'";
     let short = "--send-window 1s --in-flight 1s";
-    let charge = format!("billingctl charge run unknown {DEBT} {short} -- true");
+    let charge = format!("{todays:?} charge run unknown {DEBT} {short} -- {script}");
     shop.reader.spawn(&charge)?.expect_exit(3, &[]).await?;
     let key = "$(billingctl invoice get unknown -o json | jq -r .open_attempt.idempotency_key)";
     let resolve = shop.manual.take(DAILY_WORK, "--not-charged")?;
