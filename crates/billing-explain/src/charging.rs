@@ -1,12 +1,12 @@
 //! Says whether the applications' own charges work as a whole, in the words that the doctor and the
 //! web UI share. The node decides what counts as an outage, or as most charges.
 
-use billing_proto::v1::{GetCollectionReportResponse, ProviderHealth};
-use billing_types::limits::ALL_PROVIDERS;
+use billing_proto::v1::{GetCollectionReportResponse, LostEntries, MissedPayments, ProviderHealth};
+use billing_types::limits::{ALL_PROVIDERS, LOOK_UP_FRESH_MS};
 use prost_types::Timestamp;
 
 use crate::audience::Audience;
-use crate::text::{clean, in_quotes, span};
+use crate::text::{clean, in_quotes, quoted, span};
 
 /// A way in which charging can be broken although no single invoice needs a person.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,10 +17,24 @@ pub enum Trouble {
     Failing,
     /// No application has called for the period that the operator has set.
     Silent,
+    /// A provider's look-up has left a ticket before a permission unanswered, and has answered no
+    /// other since.
+    Unanswered,
+    /// A provider's look-up has not found a payment that the ledger knows.
+    Missed,
+    /// A look-up has found a payment under a reference that the ledger had not issued.
+    LostEntries,
 }
 
 impl Trouble {
-    pub const ALL: [Trouble; 3] = [Trouble::Withheld, Trouble::Failing, Trouble::Silent];
+    pub const ALL: [Trouble; 6] = [
+        Trouble::Withheld,
+        Trouble::Failing,
+        Trouble::Silent,
+        Trouble::Unanswered,
+        Trouble::Missed,
+        Trouble::LostEntries,
+    ];
 
     /// Returns the name of the doctor's check. Programs select it, so it never changes.
     pub fn key(self) -> &'static str {
@@ -28,11 +42,14 @@ impl Trouble {
             Trouble::Withheld => "withheld",
             Trouble::Failing => "failing",
             Trouble::Silent => "calls",
+            Trouble::Unanswered => "unanswered",
+            Trouble::Missed => "missed",
+            Trouble::LostEntries => "lost",
         }
     }
 
-    /// Returns what the reader should do.
-    pub fn step(self, audience: Audience) -> &'static str {
+    /// Returns what the reader should do, without the commands that name an invoice.
+    fn step(self, audience: Audience) -> &'static str {
         match (self, audience) {
             (Trouble::Withheld, Audience::Operator) => {
                 "read the application's log and the provider's status page; keep the application \
@@ -58,6 +75,31 @@ impl Trouble {
                 "New invoices are not charged, and no list here shows them. Ask your operator \
                  whether the charge job runs."
             }
+            (Trouble::Unanswered, Audience::Operator) => {
+                "read the look-up's errors in the application's log, remove their cause, and let the \
+                 application call charge_once again"
+            }
+            (Trouble::Unanswered, Audience::Clerk) => {
+                "Your application charges only after its search at the provider has answered. Tell \
+                 your operator, and charge nobody by hand."
+            }
+            (Trouble::Missed, Audience::Operator) => {
+                "search the provider for that payment yourself; if it is there, correct the look-up \
+                 or raise in_flight, and let the application call charge_once for the invoice; \
+                 otherwise void the payment"
+            }
+            (Trouble::Missed, Audience::Clerk) => {
+                "Your application's search at the provider may be broken, so it would not notice a \
+                 second payment. Tell your operator."
+            }
+            (Trouble::LostEntries, Audience::Operator) => {
+                "stop new attempts: billingctl cluster pause-charges --reason TEXT; then record \
+                 again the payments, transfers and cancellations that the ledger lacks"
+            }
+            (Trouble::LostEntries, Audience::Clerk) => {
+                "Transfers and cancellations that you have entered may be missing too, so those \
+                 invoices could be charged. Tell your operator at once."
+            }
         }
     }
 }
@@ -69,16 +111,22 @@ pub struct Charging {
     last_call_at: Option<Timestamp>,
     silence_max_ms: Option<u64>,
     silent_ms: u64,
+    missed_payments: Vec<MissedPayments>,
+    lost_entries: Option<LostEntries>,
+    age_ms: u64,
 }
 
 impl Charging {
-    /// `age_ms` is the time since the node made the report. The silence has grown by that much.
+    /// `age_ms` is the time since the node made the report. Each wait has grown by that much.
     pub fn new(report: &GetCollectionReportResponse, age_ms: u64) -> Charging {
         Charging {
             providers: report.providers.clone(),
             last_call_at: report.last_call_at,
             silence_max_ms: Some(report.silence_max_ms).filter(|ms| *ms > 0),
             silent_ms: report.silent_ms.saturating_add(age_ms),
+            missed_payments: report.missed_payments.clone(),
+            lost_entries: report.lost_entries.clone(),
+            age_ms,
         }
     }
 
@@ -97,7 +145,41 @@ impl Charging {
         !self.findings(trouble, |_| String::new()).is_empty()
     }
 
-    /// Returns a clause for each provider that has this trouble, or one for the silence. `show`
+    /// Returns what the reader should do about this trouble.
+    pub fn step(&self, trouble: Trouble, audience: Audience) -> String {
+        let step = trouble.step(audience);
+        let answers: Vec<_> = self
+            .invoices_to_answer(trouble)
+            .into_iter()
+            .map(|id| format!("billingctl invoice answer {} --look-up-checked", quoted(id)))
+            .collect();
+        if audience == Audience::Clerk || answers.is_empty() {
+            return step.to_owned();
+        }
+        format!("{step}; once you have done that: {}", answers.join("; "))
+    }
+
+    /// Returns the invoices about which a person's answer ends the trouble. One answer ends all
+    /// misses of a provider.
+    fn invoices_to_answer(&self, trouble: Trouble) -> Vec<&String> {
+        match trouble {
+            Trouble::Missed => self
+                .missed_payments
+                .iter()
+                .filter_map(|missed| missed.invoice_ids.first())
+                .collect(),
+            Trouble::LostEntries => self
+                .lost_entries
+                .iter()
+                .map(|lost| &lost.invoice_id)
+                .collect(),
+            Trouble::Withheld | Trouble::Failing | Trouble::Silent | Trouble::Unanswered => {
+                Vec::new()
+            }
+        }
+    }
+
+    /// Returns a clause for each provider that has this trouble, or one for the whole ledger. `show`
     /// formats a time.
     pub fn findings(&self, trouble: Trouble, show: impl Fn(&Timestamp) -> String) -> Vec<String> {
         let providers = self.providers.iter();
@@ -108,7 +190,7 @@ impl Charging {
                     Some(format!(
                         "permissions are withheld {} since {since}, after {} unknown outcomes in a \
                          row",
-                        place(health),
+                        place(&health.provider),
                         health.unknown_in_a_row
                     ))
                 })
@@ -119,7 +201,7 @@ impl Charging {
                     format!(
                         "most charges fail {}: {} of the last {} were declined or not sent, or \
                          have an unknown outcome",
-                        place(health),
+                        place(&health.provider),
                         health.recent_failures,
                         health.recent_charges
                     )
@@ -133,7 +215,38 @@ impl Charging {
                 )],
                 Some(_) | None => Vec::new(),
             },
+            Trouble::Unanswered => providers
+                .filter_map(|health| self.unanswered(health))
+                .collect(),
+            Trouble::Missed => self.missed_payments.iter().map(missed).collect(),
+            Trouble::LostEntries => self
+                .lost_entries
+                .iter()
+                .map(|lost| {
+                    format!(
+                        "the ledger has lost entries, as after a rollback of its disks: at {}, a \
+                         look-up found a payment of invoice {} under a reference that the ledger had \
+                         not issued",
+                        show(&lost.found_at.unwrap_or_default()),
+                        quoted(&lost.invoice_id)
+                    )
+                })
+                .collect(),
         }
+    }
+
+    /// A look-up may take as long as its answer can still lead to a permission.
+    fn unanswered(&self, health: &ProviderHealth) -> Option<String> {
+        let waited_ms = health.unanswered_ms.saturating_add(self.age_ms);
+        let is_overdue = !health.unanswered_invoice_id.is_empty() && waited_ms >= LOOK_UP_FRESH_MS;
+        is_overdue.then(|| {
+            format!(
+                "no look-up has answered {} for {}, so invoice {} gets no permission",
+                place(&health.provider),
+                span(waited_ms),
+                quoted(&health.unanswered_invoice_id)
+            )
+        })
     }
 
     /// Returns a clause with the time of the last call. `show` formats that time.
@@ -145,9 +258,22 @@ impl Charging {
     }
 }
 
+fn missed(missed: &MissedPayments) -> String {
+    let ids: Vec<_> = missed.invoice_ids.iter().map(|id| quoted(id)).collect();
+    let payments = match ids.len() {
+        1 => "the payment of invoice",
+        _ => "the payments of the invoices",
+    };
+    format!(
+        "the look-up {} has missed {payments} {}, so its \"no payment\" does not count",
+        place(&missed.provider),
+        ids.join(", ")
+    )
+}
+
 /// Says which charges a finding is about. An application chooses the name, so it is quoted.
-fn place(health: &ProviderHealth) -> String {
-    match health.provider.as_str() {
+pub(crate) fn place(provider: &str) -> String {
+    match provider {
         "" => "among the calls that name no provider".to_owned(),
         ALL_PROVIDERS => "at the providers that billingd counts together".to_owned(),
         name => format!("at provider {}", in_quotes(&clean(name))),
@@ -171,5 +297,24 @@ mod tests {
         assert!(!is_silent(0, u64::MAX, 1));
         assert!(!is_silent(1_000, 999, 0));
         assert!(is_silent(1_000, 999, 1));
+    }
+
+    #[test]
+    fn a_ticket_counts_as_unanswered_after_five_minutes() {
+        let is_unanswered = |invoice_id: &str, unanswered_ms, age_ms| {
+            let health = ProviderHealth {
+                unanswered_invoice_id: invoice_id.to_owned(),
+                unanswered_ms,
+                ..Default::default()
+            };
+            let report = GetCollectionReportResponse {
+                providers: vec![health],
+                ..Default::default()
+            };
+            Charging::new(&report, age_ms).has(Trouble::Unanswered)
+        };
+        assert!(!is_unanswered("", 0, u64::MAX));
+        assert!(!is_unanswered("inv-1", 299_999, 0));
+        assert!(is_unanswered("inv-1", 299_999, 1));
     }
 }

@@ -21,7 +21,7 @@ use crate::{
     invoice::{due, terms},
     journal::{action_name, dispute_amount, grace_sentence, refund_reason},
     json::{self, Json, enum_name, object, status, time},
-    own_payment::pending_line,
+    own_payment::{pending_line, unproven_look_up},
     prose::has_only_decline,
     prose::with_customer_names,
     question::question,
@@ -202,6 +202,7 @@ impl From<&v1::OwnCharge> for Json {
             holder: own.holder.as_str(), has_keys: own.has_keys,
             payment_id: own.payment_id.as_str(), running_holders: own.running_holders.as_str(),
             holders_ended: own.holders_ended, has_look_up: own.has_look_up,
+            look_up_unproven: own.look_up_unproven, provider: own.provider.as_str(),
             sends_reference: own.sends_reference,
             in_flight_until: own.in_flight_until.as_ref().map(time), attempts: own.attempts.clone(),
             pending: own.pending.clone(), doubted: own.doubted.clone(), lost: own.lost.clone(),
@@ -641,6 +642,7 @@ pub fn lines(
                 .sent_reference()
                 .map(|sent| ("reference", sent.to_owned())),
         );
+        lines.extend(unproven_look_up(state).map(|why| ("no proof", why)));
         let pending = own.pending.iter();
         lines.extend(pending.map(|payment| ("pending", pending_line(payment, zone))));
     }

@@ -8,7 +8,7 @@ use crate::advice::commands::{await_dispute, correct_total, record_pending, reco
 use crate::advice::{Advice, advice_for};
 use crate::audience::Audience;
 use crate::facts::{EntryFacts, InvoiceFacts};
-use crate::own_payment::permission;
+use crate::own_payment::{overdue_look_up, permission, unproven_look_up};
 use crate::text::{in_quotes, money, quoted, span};
 
 impl InvoiceFacts {
@@ -24,7 +24,7 @@ impl InvoiceFacts {
     }
 
     /// Names the holders of the open attempt that may still send their request. None: each has
-    /// reported the end of its function, or no own attempt is open.
+    /// reported that its request is over, or no own attempt is open.
     pub fn running_holders(&self) -> Option<&str> {
         let own = self.own_charge().filter(|own| !own.holders_ended)?;
         self.open_attempt.as_ref()?;
@@ -69,7 +69,7 @@ impl EntryFacts {
 }
 
 /// Returns what a person confirms with "not charged". None: the invoice has no open own attempt, or
-/// each of its holders has reported the end of its function.
+/// each of its holders has reported that its request is over.
 pub fn stop_question(state: &InvoiceFacts) -> Option<String> {
     Some(format!(
         "{} was permitted to charge, and must have stopped at least {} before you searched the \
@@ -133,6 +133,14 @@ pub(crate) fn need(
                 "{lead}Your application may charge it whenever it next asks, without a retry, so \
                  defer the charge while you wait for a transfer. If it stays on the list, have the \
                  application's log checked."
+            )
+        }
+        (PersonReason::Stalled, Audience::Clerk) if state.awaits_look_up() => {
+            let why = unproven_look_up(state)
+                .unwrap_or_else(|| "no look-up has settled the charge for a day".to_owned());
+            format!(
+                "Ask your operator to check the application's look-up, because {why}. Do not ask \
+                 the customer to pay again."
             )
         }
         (PersonReason::Failed, Audience::Clerk) => {
@@ -337,12 +345,10 @@ fn stalled(state: &InvoiceFacts) -> Advice {
             choices: vec![only],
         };
     };
-    let call = if state.awaits_look_up() {
-        "its application has not looked the payment up for a day: let it call charge_once for it, \
-         and read its log if it does so already, because the look-up may fail"
-    } else {
+    let call = overdue_look_up(state).unwrap_or_else(|| {
         "let the application call charge_once for it, which continues the charge with the same key"
-    };
+            .to_owned()
+    });
     let id = state.invoice_id();
     let key = &attempt.idempotency_key;
     Advice {
@@ -373,12 +379,32 @@ pub(crate) fn outlook(state: &InvoiceFacts, earliest: Option<String>) -> String 
     let next = if !state.pending_payments().is_empty() {
         "No further charge begins while a payment is pending.".to_owned()
     } else if state.awaits_look_up() {
-        "The application looks the payment up when it next asks, so no person needs to act now."
-            .to_owned()
+        format!(
+            "The application looks the payment up when it next asks, so no person needs to act \
+             now.{}",
+            without_payment(state)
+        )
     } else {
         format!("The application continues that charge with the same key when it next asks.{wait}")
     };
     format!("{permission}. {next} Do not ask the customer to pay again.")
+}
+
+/// Returns a sentence with a leading space, if a look-up that finds no payment would leave the open
+/// attempt to a person. With honoured keys, the next holder continues the attempt.
+fn without_payment(state: &InvoiceFacts) -> String {
+    if state.own_charge().is_some_and(|own| own.has_keys) {
+        return String::new();
+    }
+    let why = match state.running_holders() {
+        Some(holders) => Some(format!(
+            "the request of {} may still leave",
+            in_quotes(holders)
+        )),
+        None => unproven_look_up(state),
+    };
+    why.map(|why| format!(" If it finds none, a person may have to decide, because {why}."))
+        .unwrap_or_default()
 }
 
 /// Says that a cancellation or a changed amount waits for the open attempt. None: nothing waits.

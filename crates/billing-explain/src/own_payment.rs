@@ -7,8 +7,9 @@ use jiff::tz::TimeZone;
 
 use crate::audience::Audience;
 use crate::cause::Cause;
+use crate::charging::place;
 use crate::facts::InvoiceFacts;
-use crate::text::{in_quotes, local_stamp};
+use crate::text::{clean, in_quotes, local_stamp};
 
 impl InvoiceFacts {
     /// Returns the application's payments that the provider has not decided. While there is one,
@@ -66,16 +67,47 @@ pub(crate) fn permission(state: &InvoiceFacts) -> Option<String> {
 
 /// Says what a person must know about an attempt in REVIEW, without a full stop.
 pub(crate) fn unreported(state: &InvoiceFacts) -> Option<String> {
-    let has_ended = state.running_holders().is_none();
-    let remark = if !state.pending_payments().is_empty() || !has_ended {
-        ""
-    } else if state.awaits_look_up() {
-        ", and can send nothing more; the application has not looked the payment up for a day, and \
-         its next look-up would still settle this"
-    } else {
-        ", and can send nothing more"
+    let permission = permission(state)?;
+    if !state.pending_payments().is_empty() || state.running_holders().is_some() {
+        return Some(permission);
+    }
+    Some(match overdue_look_up(state) {
+        Some(why) => format!("{permission}, and can send nothing more; {why}"),
+        None => format!("{permission}, and can send nothing more"),
+    })
+}
+
+/// Says why no look-up has ended the open attempt, and how one still can. In lower case and without
+/// a full stop. None: the attempt has no look-up.
+pub(crate) fn overdue_look_up(state: &InvoiceFacts) -> Option<String> {
+    let own = state.own_charge().filter(|_| state.awaits_look_up())?;
+    // The proof belongs to the provider's name, so an old instance could use that of a new one.
+    if let Some(unproven) = unproven_look_up(state) {
+        return Some(format!(
+            "{unproven}; if it searches in the wrong place, stop all instances of the application \
+             before you start the corrected one"
+        ));
+    }
+    let naming = match own.provider.as_str() {
+        "" => "without a provider's name".to_owned(),
+        name => format!("with the provider {}", in_quotes(&clean(name))),
     };
-    Some(permission(state)? + remark)
+    Some(format!(
+        "no look-up has settled this for a day, which one still can: let the application call \
+         charge_once for it {naming}, as for that charge, and read its log if it does so already, \
+         because the look-up may fail"
+    ))
+}
+
+/// Says why "no payment" cannot end the open attempt, in lower case and without a full stop. None:
+/// its look-up has a proof.
+pub(crate) fn unproven_look_up(state: &InvoiceFacts) -> Option<String> {
+    let own = state.own_charge().filter(|own| own.look_up_unproven)?;
+    Some(format!(
+        "the look-up {} has never found a payment, or has missed one, so its \"no payment\" does not \
+         count",
+        place(&own.provider)
+    ))
 }
 
 /// Formats a pending payment: `pay_7, since 2026-12-01 10:00 CET, expected by 2026-12-04 10:00 CET`.

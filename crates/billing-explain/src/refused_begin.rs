@@ -49,6 +49,10 @@ fn difference(state: &InvoiceFacts) -> Option<String> {
                 state.customer_id()
             )
         ),
+        None if refused.look_up_unanswered => {
+            "the application must run its look-up before each charge, and that has not answered"
+                .to_owned()
+        }
         None => "charges at its provider were paused at each of the application's calls".to_owned(),
     })
 }
@@ -58,7 +62,8 @@ pub(crate) fn step(audience: Audience, state: &InvoiceFacts) -> Option<String> {
     let difference = difference(state)?;
     let id = quoted(state.invoice_id());
     let is_paid = state.refuses_other_payer();
-    Some(match (&refused(state)?.stated, audience) {
+    let refused = refused(state)?;
+    Some(match (&refused.stated, audience) {
         (Some(Stated::AmountMinor(_)), Audience::Clerk) => format!(
             "Compare the entries here with your books, because {difference}. If an entry is missing \
              or wrong here, mend it. Otherwise have the application ask for the amount due."
@@ -84,6 +89,14 @@ pub(crate) fn step(audience: Audience, state: &InvoiceFacts) -> Option<String> {
             "{difference}; if both are the same debt, let the application state the right values \
              under a higher version; another debt needs an invoice id of its own"
         ),
+        (None, Audience::Clerk) if refused.look_up_unanswered => format!(
+            "Have your operator read the application's log, because {difference}. Do not charge \
+             the customer by hand."
+        ),
+        (None, Audience::Operator) if refused.look_up_unanswered => format!(
+            "{difference}; read the look-up's errors in the application's log, remove their cause, \
+             and let the application call charge_once; do not charge the customer by hand"
+        ),
         (None, Audience::Clerk) => format!(
             "See on the overview whether your provider answers, because {difference}. Once it does, \
              have the application ask again."
@@ -104,6 +117,7 @@ impl From<&v1::RefusedBegin> for Json {
                 cause: "outdated", version: *version, highest_version: refused.highest_version,
             },
             Some(Stated::Debt(debt)) => object! { cause: "other_debt", debt: debt.clone() },
+            None if refused.look_up_unanswered => object! { cause: "look_up_unanswered" },
             None => object! { cause: "paused" },
         };
         stated.merge(object! { since: refused.since.as_ref().map(time) })

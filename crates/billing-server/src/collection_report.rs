@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use billing_core::limits::{CUSTOMER_AWAITED_MS, PAGE_MAX};
-use billing_core::{Currency, InvoiceId, Ledger, PersonReason, Unfinished, WallTime};
+use billing_core::{Currency, InvoiceId, Ledger, PersonReason, ProviderId, Unfinished, WallTime};
 use billing_proto::convert::{WireEnum, timestamp};
 use billing_proto::v1;
 
@@ -49,17 +49,40 @@ pub(crate) fn add_own_charges(report: &mut v1::GetCollectionReportResponse, node
     report.last_call_at = own.last_begin_at.map(timestamp);
     report.silent_ms = millis(own.silent);
     report.silence_max_ms = own.silence_max.map_or(0, millis);
-    for (name, health) in own.providers {
-        let provider = v1::ProviderHealth {
-            provider: name.map(|name| name.to_string()).unwrap_or_default(),
+    for provider in own.providers {
+        let health = provider.health;
+        let (unanswered_invoice_id, unanswered_ms) = provider
+            .unanswered
+            .map(|oldest| (oldest.invoice.to_string(), oldest.waited_ms))
+            .unwrap_or_default();
+        report.providers.push(v1::ProviderHealth {
+            provider: wire_name(provider.name.as_ref()),
             withheld_since: health.withheld_since.map(timestamp),
             unknown_in_a_row: health.unknown_in_a_row,
             recent_charges: health.recent_charges as u64,
             recent_failures: health.recent_failures as u64,
             is_failing: health.is_failing(),
-        };
-        report.providers.push(provider);
+            unanswered_invoice_id,
+            unanswered_ms,
+        });
     }
+    report.missed_payments = own
+        .look_up_proofs
+        .iter()
+        .filter(|proof| !proof.missed.is_empty())
+        .map(|proof| v1::MissedPayments {
+            provider: wire_name(proof.provider.as_ref()),
+            invoice_ids: proof.missed.iter().map(|(id, _)| id.to_string()).collect(),
+        })
+        .collect();
+    report.lost_entries = own.lost_entries.map(|lost| v1::LostEntries {
+        invoice_id: lost.invoice.to_string(),
+        found_at: Some(timestamp(lost.found_at)),
+    });
+}
+
+fn wire_name(provider: Option<&ProviderId>) -> String {
+    provider.map(ToString::to_string).unwrap_or_default()
 }
 
 impl<'a> Group<'a> {

@@ -12,7 +12,7 @@ mod later_news_advice;
 mod one_path;
 mod outage_run;
 mod outages;
-mod own_advice;
+pub mod own_advice;
 mod own_charge;
 mod own_exports;
 mod own_invoices;

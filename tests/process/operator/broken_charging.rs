@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::office::{Office, declined_for_a_day};
 
-const ALL_IS_WELL: &str = "Nothing needs a person";
+pub const ALL_IS_WELL: &str = "Nothing needs a person";
 
 /// Calls `charge_once` once. An unknown outcome needs no person, because the key is honoured.
 /// Returns whether the call got a permission.
@@ -64,7 +64,7 @@ fn doctor(cluster: &Cluster, node: usize) -> Result<String> {
 
 /// Waits until the node's overview has `on_page`. Then checks that the doctor says `by_doctor`.
 /// Returns the overview.
-async fn expect(
+pub async fn expect(
     cluster: &Cluster,
     node: usize,
     on_page: &str,

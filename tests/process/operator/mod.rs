@@ -8,6 +8,7 @@ mod debts;
 mod dev;
 mod doctor;
 mod entries;
+mod look_ups;
 mod manual;
 mod metrics;
 mod month;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::outage::Outage;
+use super::unanswered::OpenTickets;
 use crate::command::OwnOutcome;
 use crate::ids::WallTime;
 use crate::limits::{DAY_MS, OUTAGE_AFTER_UNKNOWN};
@@ -107,6 +108,7 @@ pub(super) struct Provider {
     pub counts: Counts,
     pub called_at: WallTime,
     pub outage: Option<Outage>,
+    pub open_tickets: OpenTickets,
     unknown_in_a_row: u64,
     /// The time of each recent outcome, and whether it is a failure. The oldest first.
     recent: VecDeque<(WallTime, bool)>,
@@ -154,6 +156,7 @@ impl Provider {
         self.outage = None;
         self.unknown_in_a_row = 0;
         self.recent.clear();
+        self.open_tickets = OpenTickets::default();
     }
 
     /// Most retries of a declined or a missing card fail again, so those failures say nothing.

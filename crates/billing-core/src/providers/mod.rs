@@ -4,12 +4,14 @@
 
 mod health;
 mod outage;
+mod unanswered;
 
 use std::collections::BTreeMap;
 
 pub use health::{Counts, Health, Outcome};
 use health::{Provider, refusal_name};
 pub use outage::Candidate;
+pub use unanswered::Unanswered;
 
 use crate::Ledger;
 use crate::command::{Admission, BeginAtProvider, Command, FinishOwnCharge};
@@ -112,6 +114,11 @@ impl Providers {
             {
                 self.observe_finish(finish, entry);
             }
+            Command::AnswerSearch(answer) if result.is_ok() => {
+                for provider in self.providers.values_mut() {
+                    provider.open_tickets.note_answer(answer.ticket, entry.now);
+                }
+            }
             _ => {}
         }
     }
@@ -129,6 +136,19 @@ impl Providers {
     pub fn health(&self, wall: WallTime) -> impl Iterator<Item = (Option<&ProviderId>, Health)> {
         let providers = self.providers.iter();
         providers.map(move |(name, provider)| (name.as_ref(), provider.health(wall)))
+    }
+
+    /// Returns the invoice that has waited longest for a look-up before its permission, since this
+    /// provider's look-up has last answered.
+    #[must_use]
+    pub fn unanswered(
+        &self,
+        name: Option<&ProviderId>,
+        ledger: &Ledger,
+        wall: WallTime,
+    ) -> Option<Unanswered> {
+        let provider = self.providers.get(&name.cloned())?;
+        provider.open_tickets.oldest(ledger, wall)
     }
 
     /// Returns the name under which a provider's charges count.
@@ -163,7 +183,10 @@ impl Providers {
             Ok(Reply::Permitted(permission)) => {
                 return self.observe_permission(name, is_probe, permission, entry);
             }
-            Ok(Reply::OwnChargeState(state)) => refusal_name(state),
+            Ok(Reply::OwnChargeState(state)) => {
+                provider.open_tickets.note_refusal(state, entry.wall);
+                refusal_name(state)
+            }
             Ok(_) | Err(_) => "invalid",
         };
         if entry.is_own {

@@ -1,6 +1,6 @@
 //! The answers about an entry that may not pay this invoice, or not only this one.
 
-use billing_proto::v1::EntryKind;
+use billing_proto::v1::{EntryDoubt, EntryKind};
 use billing_types::{Owner, ReviewReason};
 
 use super::common::{
@@ -16,7 +16,11 @@ pub(super) fn unexpected(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> 
     let entry_id = step.entry_id();
     let entry = state.entry(entry_id);
     let open = state.open_minor().unsigned_abs();
-    let mut choices = vec![strike_if_misplaced(state, entry_id)];
+    let mut choices = Vec::new();
+    // `strike_unpaid` has asked that about a payment that only a look-up has found.
+    if state.doubt_about(entry_id) != EntryDoubt::NotStated {
+        choices.push(strike_if_misplaced(state, entry_id));
+    }
     if let Some(typed) = entry.filter(|_| state.is_typed_transfer(entry_id)) {
         let correct = Action::CorrectEntry {
             invoice: id(state),

@@ -1,6 +1,6 @@
 //! The answers about an application's payment that is pending, or that may not be money.
 
-use billing_proto::v1::EntryKind;
+use billing_proto::v1::{EntryDoubt, EntryKind};
 
 use super::common::{id, join_if_same, strike_if_no_money};
 use super::vocabulary::{Action, Choice, Condition, Event, Warning};
@@ -117,6 +117,14 @@ pub(super) fn strike_unpaid(state: &InvoiceFacts, cause: Cause, step: &StepFacts
         // A report without an id may repeat another payment, even one that a bank has returned.
         choices.extend(join_if_same(state, entry, state.entries.iter()));
         choices.push(strike_if_no_money(state, entry).warn([Warning::AdviceBeforeRetry]));
+        // Only the look-up says that it is for this invoice, and its search may be too wide.
+        if state.doubt_about(step.entry_id()) == EntryDoubt::NotStated {
+            let entry = step.entry_id().to_owned();
+            choices.push(strike(
+                Condition::EntryNotForInvoice { entry },
+                step.entry_id(),
+            ));
+        }
     }
     choices
 }

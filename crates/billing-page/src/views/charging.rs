@@ -45,7 +45,7 @@ fn line(visit: &Visit<'_>, charging: &Charging, trouble: Trouble) -> Html {
         @if !findings.is_empty() {
             li data-key=(trouble.key()) {
                 @for finding in &findings { strong { (sentence(finding)) } }
-                p.note { (trouble.step(Audience::Clerk)) }
+                p.note { (charging.step(trouble, Audience::Clerk)) }
             }
         }
     }

@@ -60,6 +60,8 @@ fn obstacle(own_charges: &charging::Charging) -> Option<&'static str> {
         Some("The run waits for a provider.")
     } else if own_charges.has(Trouble::Failing) {
         Some("Most charges fail.")
+    } else if own_charges.has(Trouble::Unanswered) {
+        Some("The run waits for a look-up.")
     } else {
         None
     }

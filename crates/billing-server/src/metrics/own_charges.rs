@@ -1,10 +1,10 @@
 //! The metrics of the charges that applications make themselves, by provider.
 
-use billing_core::ProviderId;
 use billing_core::providers::{Health, Outcome};
+use billing_core::{LookUpProof, ProviderId};
 use billing_observe::Scrape;
 
-use crate::node::Node;
+use crate::node::{Node, OwnCharges};
 
 /// The label of the calls that name no provider.
 const UNNAMED: &str = "unnamed";
@@ -15,7 +15,7 @@ pub(super) fn add(scrape: &mut Scrape, node: &Node) {
     let providers: Vec<(&str, &Health)> = own
         .providers
         .iter()
-        .map(|(name, health)| (name.as_ref().map_or(UNNAMED, ProviderId::as_str), health))
+        .map(|provider| (label(provider.name.as_ref()), &provider.health))
         .collect();
     add_counters(scrape, &providers);
     let mut by_provider = |name, help, value: fn(&Health) -> f64| {
@@ -42,6 +42,7 @@ pub(super) fn add(scrape: &mut Scrape, node: &Node) {
         "Those of them that are unknown, declined or not sent",
         |health| health.recent_failures as f64,
     );
+    add_look_ups(scrape, &own);
     if let Some(at) = own.last_begin_at {
         scrape.gauge(
             "billingd_last_call_timestamp_seconds",
@@ -61,6 +62,47 @@ pub(super) fn add(scrape: &mut Scrape, node: &Node) {
             max.as_secs_f64(),
         );
     }
+}
+
+fn label(provider: Option<&ProviderId>) -> &str {
+    provider.map_or(UNNAMED, ProviderId::as_str)
+}
+
+fn add_look_ups(scrape: &mut Scrape, own: &OwnCharges) {
+    let waits = own.providers.iter().map(|provider| {
+        let oldest = provider.unanswered.as_ref();
+        let waited_ms = oldest.map_or(0, |oldest| oldest.waited_ms);
+        (label(provider.name.as_ref()), waited_ms as f64 / 1e3)
+    });
+    scrape.gauges(
+        "billingd_look_up_unanswered_seconds",
+        "Longest wait of an invoice for a look-up, since that look-up has last answered",
+        "provider",
+        waits,
+    );
+    let mut by_provider = |name, help, value: fn(&LookUpProof) -> f64| {
+        // The ledger has no record of a look-up that has found nothing yet. A record overwrites the 0.
+        let seen = own.providers.iter();
+        let zeros = seen.map(|provider| (label(provider.name.as_ref()), 0.0));
+        let proofs = own.look_up_proofs.iter();
+        let values = proofs.map(|proof| (label(proof.provider.as_ref()), value(proof)));
+        scrape.gauges(name, help, "provider", zeros.chain(values));
+    };
+    by_provider(
+        "billingd_look_up_proven",
+        "1 while the look-up has found a payment, and misses none",
+        |proof| proof.stands().into(),
+    );
+    by_provider(
+        "billingd_look_up_missed_payments",
+        "Known payments that the look-up does not find, 16 at most",
+        |proof| proof.missed.len() as f64,
+    );
+    scrape.gauge(
+        "billingd_ledger_lost_entries",
+        "1 from a payment that the ledger had lost until a person has answered",
+        f64::from(own.lost_entries.is_some()),
+    );
 }
 
 fn add_counters(scrape: &mut Scrape, providers: &[(&str, &Health)]) {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use billing_core::providers::Health;
-use billing_core::{ProviderId, WallTime};
+use billing_core::providers::{Health, Unanswered};
+use billing_core::{LookUpProof, LostEntries, ProviderId, WallTime};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
@@ -38,12 +38,22 @@ type WaitLabels = [(&'static str, &'static str); 1];
 
 /// What a node knows of the applications that charge by themselves.
 pub(crate) struct OwnCharges {
-    /// By name. None: the callers name no provider.
-    pub providers: Vec<(Option<ProviderId>, Health)>,
+    /// In the order of their names.
+    pub providers: Vec<OwnProvider>,
+    pub look_up_proofs: Vec<LookUpProof>,
+    pub lost_entries: Option<LostEntries>,
     pub last_begin_at: Option<WallTime>,
     /// Since the last Begin, or without one since the node's start.
     pub silent: Duration,
     pub silence_max: Option<Duration>,
+}
+
+/// What a node has seen lately of one provider.
+pub(crate) struct OwnProvider {
+    /// None: the callers name no provider.
+    pub name: Option<ProviderId>,
+    pub health: Health,
+    pub unanswered: Option<Unanswered>,
 }
 
 /// Events since the node started.
@@ -127,14 +137,22 @@ impl Node {
     pub(crate) fn own_charges(&self) -> OwnCharges {
         let node = &self.running.node;
         let wall = self.wall();
-        let last_begin_at = node.replica.state().ledger.last_begin_at();
+        let state = node.replica.state();
+        let ledger = &state.ledger;
+        let last_begin_at = ledger.last_begin_at();
         let providers = node.replica.providers.lock();
         let silent_since = last_begin_at.unwrap_or(node.started_at);
         OwnCharges {
             providers: providers
                 .health(wall)
-                .map(|(name, health)| (name.cloned(), health))
+                .map(|(name, health)| OwnProvider {
+                    name: name.cloned(),
+                    health,
+                    unanswered: providers.unanswered(name, ledger, wall),
+                })
                 .collect(),
+            look_up_proofs: ledger.look_up_proofs().to_vec(),
+            lost_entries: ledger.lost_entries().cloned(),
             last_begin_at,
             silent: Duration::from_millis(silent_since.ms_until(wall)),
             silence_max: node.config.silence_max,

@@ -607,7 +607,7 @@ pub struct Answer {
     /// The customer has got the money of a failed refund, or is not to get it. This moves no money.
     #[arg(long, group = "word")]
     pub refund_checked: bool,
-    /// You have searched the provider, and recorded each missed payment.
+    /// You have searched the provider, and recorded each missed payment. Also ends an alert that names this invoice.
     #[arg(long, group = "word")]
     pub look_up_checked: bool,
     /// The money that went back after the cancellation is given up too.

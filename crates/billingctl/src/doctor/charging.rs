@@ -7,7 +7,7 @@ use billing_explain::charging::{Charging, Trouble};
 use super::{Check, check::Findings};
 use crate::text::{moment, span, time};
 
-/// Returns the checks `withheld`, `failing` and `calls`, or none if no application charges.
+/// Returns a check for each [`Trouble`], or none if no application charges.
 pub fn checks(charging: &Charging) -> Vec<Check> {
     if !charging.is_used() {
         return Vec::new();
@@ -18,12 +18,15 @@ pub fn checks(charging: &Charging) -> Vec<Check> {
 fn check(charging: &Charging, trouble: Trouble) -> Check {
     let mut found = Findings::default();
     for finding in charging.findings(trouble, |at| moment(&time(at))) {
-        found.warn(finding, trouble.step(Audience::Operator));
+        found.warn(finding, &charging.step(trouble, Audience::Operator));
     }
     let ok = match trouble {
         Trouble::Withheld => "no permission is withheld for an outage".to_owned(),
         Trouble::Failing => "no provider has mostly failures among its recent charges".to_owned(),
         Trouble::Silent => calls(charging),
+        Trouble::Unanswered => "no permission waits for a look-up that does not answer".to_owned(),
+        Trouble::Missed => "no look-up misses a payment".to_owned(),
+        Trouble::LostEntries => "no look-up has shown that the ledger has lost entries".to_owned(),
     };
     found.check(trouble.key(), ok)
 }

@@ -341,6 +341,7 @@ tests:
         eval_time: 20m
         exp_samples: []
 
+  # The node that is cut off has an alert of its own.
   - name: a look-up that does not answer alerts until it does, and a busy run or a node that is cut off does not
     interval: 1m
     input_series:

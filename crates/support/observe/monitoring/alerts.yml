@@ -184,9 +184,9 @@ groups:
             that it has never seen.
           runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdapplicationsilent
 
-      # Each answer sets the metric back, so a busy run keeps it near 0. After five minutes, an answer
-      # would be too old for a permission. Any node counts, because one that has restarted may have
-      # forgotten the tickets. Only a node that is cut off does not.
+      # Each answer sets the metric back, so a busy run keeps it near 0. After five minutes, an
+      # answer would be too old for a permission. Any node counts, because one that has restarted may
+      # have forgotten the tickets. Only a node that is cut off does not.
       - alert: BillingdLookUpUnanswered
         expr: |
           max by (ledger, provider) (billingd_look_up_unanswered_seconds

@@ -4,12 +4,14 @@ use std::borrow::Cow;
 
 use billing_leases::Attempt;
 use billing_types::event_view::EventInvoiceView;
+use billing_types::own_charge::BeginRefusal;
 use billing_types::{
     BeginOwnCharge, EntryKind, FactKind, IdempotencyKey, InvoiceId, LookUpProof, LostEntries,
     OwnInvoiceView, Reference, Rejection, UnpaidCause, WallTime,
 };
 
 use crate::ledger::Ledger;
+use crate::ledger::collection::standing_refusals;
 use crate::ledger::own_charge::{
     check_is_own, event_view_of, holds_entry, own_invoice_of, own_refusal,
 };
@@ -36,6 +38,13 @@ impl Ledger {
     #[must_use]
     pub fn lost_entries(&self) -> Option<&LostEntries> {
         self.cx.extension.lost_entries.as_deref()
+    }
+
+    /// Whether the invoice's next permission waits for the answer of a look-up.
+    #[must_use]
+    pub fn awaits_look_up_answer(&self, id: &InvoiceId) -> bool {
+        let refused = self.invoice(id).and_then(standing_refusals);
+        refused.is_some_and(|refused| refused.cause == BeginRefusal::LookUpUnanswered)
     }
 
     /// Whether the invoice is in memory, and its debt is stated.
