@@ -131,7 +131,7 @@ async fn a_running_debit_with_a_lost_reply_is_never_booked_as_money() -> Result<
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     let shop = Shop::new(&cluster);
     for (id, payment) in [("good", "dd_1"), ("bad", "dd_2")] {
-        let lost = ChargeOutcome::Unknown("time-out".to_owned());
+        let lost = ChargeOutcome::no_answer("time-out");
         shop.charge(id, payment, Status::Running, lost).await?;
         let said = ["has succeeded, under any key", "--file EXPORT"];
         expect_words(&cluster, id, &said, &["stop"])?;
@@ -334,9 +334,17 @@ async fn a_look_up_needs_no_person_until_it_has_ended_three_attempts() -> Result
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     let shop = Shop::new(&cluster);
     let charge = bill("inv", TOTAL).sends_reference();
-    // The look-up searches in the wrong place, and so misses the payment of the last attempt.
+    let proof = bill("proof", TOTAL).sends_reference();
+    for found in [LookUpOutcome::NoPayment, LookUpOutcome::charged("pay_0")] {
+        let send = |_| async { Ok(ChargeOutcome::no_answer("time-out")) };
+        let look_up = |_| async { Ok(found.clone()) };
+        let client = &cluster.client;
+        let result = client.charge_once_with_look_up(&proof, "app/1", send, look_up);
+        result.await?;
+    }
+    // The look-up now searches in the wrong place, and so misses the payment of the last attempt.
     let call = async || -> Result<ChargeReason> {
-        let send = |_| async { Ok(ChargeOutcome::Unknown("time-out".to_owned())) };
+        let send = |_| async { Ok(ChargeOutcome::no_answer("time-out")) };
         let look_up = |_| async { Ok(LookUpOutcome::NoPayment) };
         let client = &cluster.client;
         let result = client.charge_once_with_look_up(&charge, "app/1", send, look_up);

@@ -104,7 +104,7 @@ fn commands_of(page: &str) -> Vec<(String, bool)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clerk_runs_each_command_of_daily_work() -> Result<()> {
     let shop = Shop::open().await?;
-    let unknown = || ChargeOutcome::Unknown("status 504".to_owned());
+    let unknown = || ChargeOutcome::no_answer("status 504");
     let declined = ChargeOutcome::DeclinedForGood {
         code: "expired_card".to_owned(),
     };

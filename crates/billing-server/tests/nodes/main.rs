@@ -35,6 +35,7 @@ mod services {
     mod invoice;
     mod journal;
     mod lease;
+    mod look_ups;
     mod membership;
     mod memory_limit;
     mod movements;

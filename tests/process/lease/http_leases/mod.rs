@@ -7,6 +7,7 @@ mod examples;
 mod full;
 mod guards;
 mod invoices;
+mod look_ups;
 mod payments;
 mod waits;
 

@@ -12,7 +12,7 @@ use super::{begin, problem, start, with};
 const HOUR_MS: u64 = 3_600_000;
 
 /// A Begin of a caller with a look-up, whose time in flight is over at once.
-fn begin_with_look_up(invoice_id: &str) -> Value {
+pub fn begin_with_look_up(invoice_id: &str) -> Value {
     let mut body = begin(invoice_id, "ana");
     body["sends_reference"] = json!(true);
     body["has_look_up"] = json!(true);
@@ -21,20 +21,35 @@ fn begin_with_look_up(invoice_id: &str) -> Value {
     body
 }
 
-async fn state_after(node: &str, route: &str, body: &Value) -> Result<Value> {
+pub async fn state_after(node: &str, route: &str, body: &Value) -> Result<Value> {
     Ok(post(node, route, body).await?.ok()?.json()?["state"].take())
 }
 
-/// Leaves an attempt whose outcome is unknown, and returns its permission.
-async fn lose_outcome(node: &str, invoice_id: &str, function_ended: bool) -> Result<Value> {
-    let granted = permission(node, &begin_with_look_up(invoice_id)).await?;
-    let unknown = with(
-        report(&granted, "unknown"),
-        "function_ended",
-        function_ended,
-    );
-    finish(node, &unknown).await?;
+/// Answers the look-up before a permission with "no payment", and returns that permission.
+pub async fn permission_after_look_up(node: &str, invoice_id: &str) -> Result<Value> {
+    let nothing = answer(node, invoice_id, "no_payment").await?;
+    state_after(node, "answer-look-up", &nothing).await?;
+    permission(node, &begin_with_look_up(invoice_id)).await
+}
+
+/// Leaves an attempt with the outcome `unknown` or `no_answer`, and returns its permission.
+async fn lose_outcome(node: &str, invoice_id: &str, outcome: &str) -> Result<Value> {
+    let granted = permission_after_look_up(node, invoice_id).await?;
+    let mut lost = with(report(&granted, outcome), "detail", "time-out");
+    // It proves nothing beside `unknown`, and `no_answer` implies it.
+    lost["function_ended"] = json!(outcome == "unknown");
+    finish(node, &lost).await?;
     Ok(granted)
+}
+
+/// Lets the look-up find a payment that was just made, so that its "no payment" counts.
+async fn prove_look_up(node: &str) -> Result<()> {
+    let granted = permission_after_look_up(node, "proof").await?;
+    let charged = with(report(&granted, "charged"), "payment_id", "pay_proof");
+    let paid = finish(node, &charged).await?;
+    let found = json!({"key": paid["key"], "ticket": paid["look_up_ticket"], "answer": "charged",
+        "payment_id": "pay_proof"});
+    state_after(node, "answer-look-up", &found).await.map(drop)
 }
 
 /// Returns an answer with a ticket that was issued after the time in flight.
@@ -49,7 +64,7 @@ async fn answer(node: &str, invoice_id: &str, word: &str) -> Result<Value> {
 
 /// Leaves the pending payment `pay_INVOICE`, and returns news about it that lacks a status.
 async fn start_debit(node: &str, invoice_id: &str) -> Result<Value> {
-    let granted = permission(node, &begin_with_look_up(invoice_id)).await?;
+    let granted = permission_after_look_up(node, invoice_id).await?;
     let payment_id = format!("pay_{invoice_id}");
     let mut pending = with(report(&granted, "pending"), "payment_id", &*payment_id);
     pending["expected_in_ms"] = json!(120 * HOUR_MS);
@@ -220,11 +235,12 @@ async fn doubtful_news_is_refused() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "long"]
-async fn only_a_plain_no_payment_after_the_functions_end_permits_a_new_attempt() -> Result<()> {
+async fn only_a_plain_no_payment_after_no_answer_permits_a_new_attempt() -> Result<()> {
     let (_folder, cluster) = start(1, &[]).await?;
     let node = &cluster.http_address(1);
-    let first = lose_outcome(node, "ended", true).await?;
-    lose_outcome(node, "running", false).await?;
+    prove_look_up(node).await?;
+    let first = lose_outcome(node, "ended", "no_answer").await?;
+    lose_outcome(node, "running", "unknown").await?;
 
     let nothing = answer(node, "ended", "no_payment").await?;
     let mut wrong = vec![
@@ -259,7 +275,7 @@ async fn only_a_plain_no_payment_after_the_functions_end_permits_a_new_attempt()
         state["reason"] == "not_before" && state["wait_ms"] == 0,
         "{state}"
     );
-    let second = permission(node, &begin_with_look_up("ended")).await?;
+    let second = permission_after_look_up(node, "ended").await?;
     assert_ne!(second["reference"], first["reference"]);
 
     let nothing = answer(node, "running", "no_payment").await?;
@@ -273,8 +289,8 @@ async fn only_a_plain_no_payment_after_the_functions_end_permits_a_new_attempt()
 async fn a_look_up_finds_a_payment_and_only_its_outcome_ends_a_pending_one() -> Result<()> {
     let (_folder, cluster) = start(1, &[]).await?;
     let node = &cluster.http_address(1);
-    lose_outcome(node, "a", false).await?;
-    lose_outcome(node, "b", true).await?;
+    lose_outcome(node, "a", "unknown").await?;
+    lose_outcome(node, "b", "no_answer").await?;
     for (id, word, payment_id, reason) in [
         ("a", "charged", Some("pay_a"), "paid"),
         ("b", "pending", Some("pay_b"), "pending"),
@@ -296,7 +312,7 @@ async fn a_look_up_needs_the_time_in_flight_and_the_setting_of_the_attempt() -> 
     let unstated = post(node, "begin", &with(begin("a", "ana"), "has_look_up", true)).await?;
     assert!(problem(&unstated, 400, "invalid_request")?.contains("in_flight_ms"));
 
-    lose_outcome(node, "a", true).await?;
+    lose_outcome(node, "a", "no_answer").await?;
     for sends_reference in [false, true] {
         let body = with(begin_with_look_up("a"), "sends_reference", sends_reference);
         let state = refusal(node, &body).await?;

@@ -136,7 +136,7 @@ async fn a_new_clerk_reads_nothing_false() -> Result<()> {
         ("later", "lia", failed),
         ("later", "lia", ChargeOutcome::charged("tr_2")),
         ("named-twice", "tom", ChargeOutcome::charged("pi_1")),
-        ("unknown", "tom", ChargeOutcome::Unknown("504".to_owned())),
+        ("unknown", "tom", ChargeOutcome::no_answer("504")),
         ("declined", "dan", declined_for_good("expired_card")),
     ] {
         let charge = OwnCharge::new(id, 4_900, "EUR", customer);

@@ -2,7 +2,7 @@
 //! stories of billing-core test the rules.
 
 use std::assert_matches;
-use std::future::{pending, ready};
+use std::future::{Ready, pending, ready};
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
@@ -33,6 +33,10 @@ fn looked_up(invoice: &str) -> OwnCharge {
         .in_flight(2 * SECOND)
 }
 
+fn find_nothing(_: LookUp) -> Ready<Result<LookUpOutcome, AnyError>> {
+    ready(Ok(LookUpOutcome::NoPayment))
+}
+
 /// Calls the block with these two answers. Without an answer, the function must not run.
 async fn call(
     client: &Client,
@@ -41,7 +45,7 @@ async fn call(
     found: Option<LookUpOutcome>,
 ) -> Result<ChargeResult, ChargeError> {
     let send = |_| ready(Ok(sent.expect("no request is sent")));
-    let look_up = |_| ready(Ok(found.expect("nothing is looked up")));
+    let look_up = move |_| ready(Ok(found.expect("nothing is looked up")));
     client
         .charge_once_with_look_up(charge, "ana", send, look_up)
         .await
@@ -53,17 +57,16 @@ async fn answer(client: &Client, invoice: &str, found: LookUpOutcome) -> Result<
     Ok(result.state)
 }
 
-/// Makes an attempt whose function returns an error, and returns its key and its reference.
+/// Makes an attempt whose request gets no answer, and returns its key and its reference.
 async fn lose_answer(client: &Client, invoice: &str) -> Result<(String, String)> {
     let mut names = Default::default();
     let send = |permission: Permission| {
         names = (permission.key().into(), permission.reference().into());
-        ready(Err(AnyError::from("connection reset")))
+        ready(Ok(ChargeOutcome::no_answer("connection reset")))
     };
-    let look_up = |_| ready(Err(AnyError::from("nothing to look up")));
     let charge = looked_up(invoice);
     let result = client
-        .charge_once_with_look_up(&charge, "ana", send, look_up)
+        .charge_once_with_look_up(&charge, "ana", send, find_nothing)
         .await?;
     ensure!(result.state.reason() == OutcomeUnknown, "{result:?}");
     Ok(names)
@@ -119,6 +122,8 @@ async fn only_its_failure_ends_a_payment_that_a_look_up_has_found_pending() -> R
 async fn no_payment_counts_after_the_time_in_flight_and_the_same_call_charges() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let client = cluster.client()?;
+    lose_answer(&client, "proof").await?;
+    answer(&client, "proof", LookUpOutcome::charged("pay_1")).await?;
     lose_answer(&client, "inv-7").await?;
     let state = answer(&client, "inv-7", LookUpOutcome::NoPayment).await?;
     assert_eq!(state.reason(), OutcomeUnknown);
@@ -166,7 +171,7 @@ async fn no_payment_asks_a_person_after_a_cancelled_function() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let client = cluster.client()?;
     let charge = looked_up("inv-7");
-    let sending = client.charge_once_with_look_up(&charge, "ana", |_| pending(), |_| pending());
+    let sending = client.charge_once_with_look_up(&charge, "ana", |_| pending(), find_nothing);
     assert!(timeout(SECOND, sending).await.is_err());
     assert!(client.given_back(TIMEOUT).await);
     assert_eq!(needing_person(&client).await?, [""; 0]);
@@ -185,7 +190,7 @@ async fn no_payment_asks_a_person_after_a_time_out_around_other_work() -> Result
     let send = |_| async { timeout(Duration::ZERO, pending()).await? };
     let charge = looked_up("inv-7");
     client
-        .charge_once_with_look_up(&charge, "ana", send, |_| pending())
+        .charge_once_with_look_up(&charge, "ana", send, find_nothing)
         .await?;
 
     sleep(LOOK_UP_WAIT).await;
@@ -211,7 +216,8 @@ async fn news_ends_debits_and_a_return_lists_the_invoice() -> Result<()> {
     let client = cluster.client()?;
     for (invoice, payment) in [("returned", "pay_1"), ("failed", "pay_2")] {
         let debit = Some(ChargeOutcome::pending(payment, 5 * DAY));
-        let result = call(&client, &looked_up(invoice), debit, None).await?;
+        let none = Some(LookUpOutcome::NoPayment);
+        let result = call(&client, &looked_up(invoice), debit, none).await?;
         assert_eq!(result.state.reason(), Pending);
     }
     let (_, reference) = lose_answer(&client, "refunded").await?;

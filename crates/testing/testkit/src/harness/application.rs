@@ -156,7 +156,7 @@ impl Application {
         match fate {
             Fate::Charged => ChargeOutcome::charged(&payment_id),
             Fate::ChargedWithoutId => ChargeOutcome::charged(""),
-            Fate::ReplyLost | Fate::RequestLost => ChargeOutcome::Unknown("time-out".to_owned()),
+            Fate::ReplyLost | Fate::RequestLost => ChargeOutcome::no_answer("time-out"),
             Fate::Declined => ChargeOutcome::Declined {
                 code,
                 retry_in: Some(Duration::from_secs(1)),
