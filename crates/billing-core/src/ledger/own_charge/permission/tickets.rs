@@ -32,8 +32,10 @@ pub(super) fn with_ticket(
     }
     let (number, search) = match state {
         _ if !begin.caller.has_look_up => return state,
-        OwnChargeState::Pending { .. } => (number_of_pending(invoice), BY_PAYMENT_ID),
-        OwnChargeState::OutcomeUnknown { .. } => {
+        OwnChargeState::Pending { .. } if rule!(OnlyOutcomeEndsPending) => {
+            (number_of_pending(invoice), BY_PAYMENT_ID)
+        }
+        OwnChargeState::Pending { .. } | OwnChargeState::OutcomeUnknown { .. } => {
             let attempt = awaited_attempt(invoice).filter(|open| open.has_setting_of(begin.caller));
             (attempt.map(|open| open.number), search_of(begin))
         }
