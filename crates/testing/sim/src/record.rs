@@ -155,6 +155,7 @@ struct Inner {
     now: Duration,
     acts: Vec<HolderAct>,
     sends: Vec<Send>,
+    misanswered: Vec<String>,
     acknowledgements: BTreeMap<String, Vec<(Duration, Acknowledgement)>>,
     calls: Vec<Call>,
     forgotten: Forgotten,
@@ -220,6 +221,16 @@ impl RunRecord {
             key: key.to_owned(),
         };
         self.inner().sends.push(send);
+    }
+
+    /// Records that a look-up has answered for an unused key of this invoice with an earlier payment.
+    pub fn misanswered(&self, invoice: &str) {
+        self.inner().misanswered.push(invoice.to_owned());
+    }
+
+    /// Returns the invoices of [`RunRecord::misanswered`] since the last call.
+    pub fn take_misanswered(&self) -> Vec<String> {
+        std::mem::take(&mut self.inner().misanswered)
     }
 
     /// Returns the sends since the last call.

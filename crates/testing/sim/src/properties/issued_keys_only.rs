@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use billing_core::{AuditEvent, AuditRecord, FencingToken, IdempotencyKey};
 
-use super::{Property, PropertyResult, on};
+use super::{Observation, Property, PropertyResult, on};
 use crate::profile::Guarantees;
 use crate::replay::RecordStep;
 
@@ -18,9 +18,18 @@ pub struct IssuedKeysOnly {
     outside: Option<AuditRecord>,
     /// The keys of such payments and of transfers. Only an operator's decision may name them.
     numbered: BTreeSet<IdempotencyKey>,
+    /// A look-up has said that an unused key of these invoices has a payment. The ledger cannot tell
+    /// that from an attempt which a restore has lost.
+    misanswered: BTreeSet<String>,
 }
 
 impl Property for IssuedKeysOnly {
+    fn observe(&mut self, observation: &Observation<'_>) -> PropertyResult {
+        self.misanswered
+            .extend(observation.misanswered.iter().cloned());
+        Ok(())
+    }
+
     fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> PropertyResult {
         let record = step.record;
         if let Some(payment) = self.outside.take()
@@ -31,6 +40,9 @@ impl Property for IssuedKeysOnly {
         let Some(key) = &record.key else {
             return Ok(());
         };
+        if record.token == FencingToken::NONE && self.misanswered.contains(key.invoice.as_str()) {
+            self.issued.insert(key.clone());
+        }
         match &record.what {
             AuditEvent::Begun
             | AuditEvent::CustomerAttemptOpened

@@ -95,6 +95,8 @@ pub struct Observation<'a> {
     pub acts: &'a [HolderAct],
     /// Requests that can move money, as they reached the provider.
     pub sends: &'a [Send],
+    /// Invoices whose look-up has answered for an unused key with an earlier payment.
+    pub misanswered: &'a [String],
     /// Read at some of the checks only.
     pub books: Option<&'a Books>,
     /// The guarantees of provider and clocks in this run.

@@ -427,6 +427,7 @@ fn quiet_check(guarantees: &Guarantees) -> Observation<'_> {
         applied: &[],
         acts: &[],
         sends: &[],
+        misanswered: &[],
         books: None,
         guarantees,
     }

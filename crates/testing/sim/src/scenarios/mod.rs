@@ -102,7 +102,7 @@ const fn in_fast_shop(name: &'static str, run: fn(&mut World) -> Result<()>) -> 
     }
 }
 
-pub const ALL: [Scenario; 52] = [
+pub const ALL: [Scenario; 53] = [
     scenario!(swarm),
     scenario!(swarm_changes),
     scenario!(swarm_restores),

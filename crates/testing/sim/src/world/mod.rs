@@ -384,6 +384,7 @@ impl World {
             applied: &applied,
             acts: &acts,
             sends: &sends,
+            misanswered: &self.record.take_misanswered(),
             books: books.as_ref(),
             guarantees: &self.guarantees,
         };

@@ -43,6 +43,8 @@ pub async fn answer_as_application(
         ),
         None => return,
     };
+    // The advice of `state` is outdated now.
+    company.note_change(&debt.id);
     if reported.is_ok() {
         company.count(event, debt);
     }

@@ -171,6 +171,8 @@ pub struct Books {
     /// By idempotency key: the payment as the first response has shown it.
     responses: BTreeMap<String, Payment>,
     double_charge: Option<String>,
+    /// The search shows all that came before this time, however long it lags.
+    indexed_at: Duration,
 }
 
 impl Books {
@@ -182,6 +184,7 @@ impl Books {
             payments: Vec::new(),
             responses: BTreeMap::new(),
             double_charge: None,
+            indexed_at: Duration::ZERO,
         }
     }
 
@@ -257,12 +260,22 @@ impl Books {
         payments.find(|payment| payment.status().is_paid())
     }
 
+    /// See [`RunRecord::misanswered`].
+    pub fn note_misanswered(&self) {
+        self.record.misanswered(&self.invoice);
+    }
+
+    /// Lets the search show all that has happened so far.
+    pub fn index(&mut self) {
+        self.indexed_at = self.record.now();
+    }
+
     /// All payments as they were `lag` ago.
     pub fn payments_ago(&self, lag: Duration) -> impl Iterator<Item = Payment> {
-        let time = self.record.now().checked_sub(lag);
+        let time = self.record.now().saturating_sub(lag).max(self.indexed_at);
         self.payments
             .iter()
-            .filter_map(move |payment| payment.as_of(time?))
+            .filter_map(move |payment| payment.as_of(time))
     }
 
     /// Searches the books as they were `lag` ago, by a request's text or else by the invoice.

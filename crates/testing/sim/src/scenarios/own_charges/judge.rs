@@ -110,13 +110,13 @@ pub fn check_paid_or_listed(world: &mut World, company: &Company) -> Result<()> 
     let mut verdicts = wait_for_all(world, company, PROPERTY, |world, debt, verdict| {
         unmet(world, debt, verdict).filter(|_| !waits(world, debt, verdict))
     })?;
-    check_misses_are_true(world, company)?;
     let waiting: Vec<Debt> = verdicts
         .iter()
         .filter(|(debt, verdict)| waits(world, debt, verdict))
         .map(|(debt, _)| debt.clone())
         .collect();
     if !waiting.is_empty() {
+        company.provider.index_all();
         world.skip(Duration::from_millis(STALLED_AFTER_MS))?;
         verdicts = wait_for_all(world, company, PROPERTY, unmet)?;
     }
@@ -152,60 +152,42 @@ fn lacks_believed_look_up(
     let calls = company.calls();
     let holder = permissions(world, &debt.id)
         .filter(is_of_attempt)
-        .find_map(|seen| calls.iter().find(|call| call.token == seen.record.token.0));
+        .last()
+        .and_then(|seen| calls.iter().find(|call| call.token == seen.record.token.0));
     // A permission that has reached no function can be that of any instance.
     let setups = holder.map_or(debt.setups.to_vec(), |call| vec![call.setup]);
     setups
         .iter()
-        .any(|holder| believed_searches(world, company, debt, holder).is_empty())
+        .any(|holder| believed_searches(debt, holder).is_empty())
 }
 
 /// Returns the look-ups whose "no payment" counts for an attempt of `holder`: they name its provider,
-/// and search for what it sends. A blind look-up has no proof, and a miss withdraws one.
-fn believed_searches(world: &World, company: &Company, debt: &Debt, holder: &Setup) -> Vec<Search> {
-    let mut missed = missed_debts(world, company).into_iter();
-    if holder.provider == Some(UNSEARCHED_PROVIDER)
-        || missed.any(|debt| {
-            debt.setups
-                .iter()
-                .any(|setup| setup.provider == holder.provider)
-        })
-    {
-        return Vec::new();
-    }
+/// and search for what it sends. A blind look-up has no proof.
+fn believed_searches(debt: &Debt, holder: &Setup) -> Vec<Search> {
     debt.setups
         .iter()
         .filter(|setup| {
             setup.provider == holder.provider && setup.sends_reference == holder.sends_reference
         })
         .filter_map(|setup| setup.look_up)
+        .filter(|search| *search != Search::Blind)
         .collect()
 }
 
-/// The invoices whose check has missed a payment, by the audit log.
-fn missed_debts(world: &World, company: &Company) -> Vec<Debt> {
-    let misses: Vec<&SeenRecord> = world
-        .records()
-        .iter()
-        .filter(|seen| is_miss(seen))
-        .collect();
-    let mut debts = company.debts();
-    debts.retain(|debt| misses.iter().any(|seen| seen.is_of(&debt.id)));
-    debts
-}
-
-/// The property `miss_is_true`: only a blind look-up misses a payment. A miss stops the look-ups of a
-/// whole provider, and the judge then demands less.
+/// The property `miss_is_true`: only a blind look-up misses a payment. A false miss would send all
+/// lost requests of its provider to a person.
 fn check_misses_are_true(world: &World, company: &Company) -> Result<()> {
-    let mut missed = missed_debts(world, company).into_iter();
-    match missed.find(|debt| debt.setups[0].provider != Some(UNSEARCHED_PROVIDER)) {
-        Some(debt) => {
+    for debt in company.debts() {
+        let mut records = world.records().iter();
+        if debt.setups[0].provider != Some(UNSEARCHED_PROVIDER)
+            && records.any(|seen| seen.is_of(&debt.id) && is_miss(seen))
+        {
             let books = company.provider.books(&debt);
             let what = format!("a check has missed one of {:?}", books.payments());
-            Err(broken("miss_is_true", Some(&debt.id), what))
+            return Err(broken("miss_is_true", Some(&debt.id), what));
         }
-        None => Ok(()),
     }
+    Ok(())
 }
 
 /// A part of `paid_or_listed`: the customer lacks the money of a failed refund, which needs a person.
@@ -270,7 +252,7 @@ fn settles_by_itself(world: &World, company: &Company, debt: &Debt, key: &str) -
             let is_reported = call.reported_at.is_some_and(|at| !forgotten.heard_at(at));
             call.token == token
                 && is_reported
-                && believed_searches(world, company, debt, &call.setup)
+                && believed_searches(debt, &call.setup)
                     .into_iter()
                     .any(sees_attempt)
         })
@@ -365,6 +347,7 @@ fn wait_for_all(
         let ids = debts.iter().map(|debt| debt.id.clone()).collect();
         let verdicts = read_verdicts(world, ids)?;
         check_one_charge(company)?;
+        check_misses_are_true(world, company)?;
         let mut invoices = debts.iter().zip(&verdicts).zip(was_quiet);
         let open = invoices.find_map(|((debt, verdict), was_quiet)| {
             let is_busy = !was_quiet || !company.is_quiet(debt);

@@ -96,6 +96,14 @@ impl Provider {
         self.state.lock().has_faults = false;
     }
 
+    /// Lets the search show all that has happened so far. The provider's time leaves out a skipped
+    /// day, in which the search would have caught up.
+    pub fn index_all(&self) {
+        for account in self.state.lock().accounts.values_mut() {
+            account.books.index();
+        }
+    }
+
     /// While this is set, the debits of every second account keep running. A real debit takes days,
     /// so it outlasts a restore.
     pub fn hold_debits(&self, holds_debits: bool) {

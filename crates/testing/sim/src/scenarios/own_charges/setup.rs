@@ -112,6 +112,9 @@ impl Setup {
         let Some(payment) = books.search(text, asked.payment_id(), lag) else {
             return LookUpOutcome::NoPayment;
         };
+        if !is_by_attempt && !asked.is_open() {
+            books.note_misanswered();
+        }
         match payment.status() {
             Status::Pending | Status::WillRetry => LookUpOutcome::pending(&payment.id),
             Status::Returned if shows_money_back => {
@@ -139,12 +142,40 @@ impl Setup {
 
 /// Translates one line of the provider's list.
 pub fn found_of(payment: &Payment, date_step_ms: u64) -> Found {
-    todo!()
+    let id = &payment.id;
+    let amount = payment.request.amount.cast_signed();
+    let reference = Some(payment.request.text.as_str()).filter(|text| !text.is_empty());
+    let failed = |failure| PaymentStatus::Failed {
+        payment_id: id.clone(),
+        failure,
+    };
+    let found = match payment.status() {
+        Status::Pending | Status::WillRetry => Found::new(PaymentStatus::pending(id), reference),
+        Status::Succeeded => {
+            let charged = PaymentStatus::Charged {
+                payment_id: id.clone(),
+                amount_minor: Some(amount),
+            };
+            Found::new(charged, reference)
+        }
+        Status::Failed => Found::new(failed(failure()), reference),
+        Status::FailedForGood => Found::new(failed(failure().never()), reference),
+        Status::Returned => Found::returned(id, &payment.return_id(), amount, reference),
+        Status::Refunded(part) => {
+            Found::refunded(id, &payment.refund_id(), part.cast_signed(), reference)
+        }
+        Status::Won => Found::reversed(id, &payment.return_id(), reference),
+        Status::RefundFailed => Found::reversed(id, &payment.refund_id(), reference),
+    };
+    found
+        .at(date_of(payment, date_step_ms))
+        .customer_id(CUSTOMER)
+        .currency(CURRENCY)
 }
 
 /// The outcome of a request that the HTTP library has made, and has given up.
 pub fn no_answer() -> ChargeOutcome {
-    ChargeOutcome::NoAnswer("no response".to_owned())
+    ChargeOutcome::no_answer("no response")
 }
 
 pub fn failure() -> PaymentFailure {

@@ -107,7 +107,7 @@ impl Stage {
         &self,
         setup: Setup,
         send: impl AsyncFnOnce(Permission) -> Fallible<ChargeOutcome>,
-        look_up: impl AsyncFnOnce(LookUp) -> Fallible<LookUpOutcome>,
+        look_up: impl AsyncFnOnce(LookUp) -> Fallible<LookUpOutcome> + Clone,
     ) -> Result<()> {
         let charge = setup.charge(&self.invoice, AMOUNT);
         let send = async move |permission| send(permission).await;

@@ -379,6 +379,8 @@ async fn a_new_customer_does_not_get_the_old_key(stage: &Stage) -> Result<()> {
     statement.former_customer_id = "ben".to_owned();
     stage.client.state_debt(statement).await?;
     stage.wait_ms(RETRY_MS).await;
+    stage.call_lagging(setup, Answered(Succeeded), 2).await?;
+    stage.wait_ms(RETRY_MS).await;
     stage.call(setup, Answered(Succeeded)).await
 }
 

@@ -1,18 +1,15 @@
 //! Stories of the look-up before a permission, of its proof, and of the check after a payment. See
 //! docs/internals/look-ups.md. A story that needs its provider without a proof names one of its own.
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
 use billing_client::LookUpOutcome;
 use billing_client::v1::{InvoiceStatus, PersonReason};
-use billing_core::limits::OWN_HOLDERS_MAX;
 
 use super::super::books::Request;
 use super::super::books::Status::{Refunded, Returned, Succeeded};
 use super::super::setup::{Search, Setup, found_of};
-use super::super::stage::Fate::{Answered, Hidden, RequestLost, ResponseLost};
-use super::super::stage::{AMOUNT, LISTING, LOOKING_UP, PLAIN, Stage};
+use super::super::stage::Fate::{Answered, Hidden, ResponseLost};
+use super::super::stage::{AMOUNT, LISTING, LOOKING_UP, Stage};
 use super::endings::{StoryWithEnding, ending};
 use super::later_news::expect_refunded;
 use super::{FLIGHT_MS, RETRY_MS};
@@ -24,13 +21,12 @@ pub const STORIES: &[StoryWithEnding] = &[
     ending!(a_failing_look_up_stops_the_first_attempt, Paid, charged: 80),
     ending!(a_list_finds_a_payment_at_the_checkout, Paid, charged: 80),
     ending!(a_payment_of_another_customer_is_a_question, Review, charged: 0, listed: Question),
-    ending!(a_hidden_request_is_found_before_the_next_attempt, Paid, charged: 80),
+    ending!(a_hidden_request_is_found_before_the_next_attempt, Review, charged: 80, listed: Question),
     ending!(a_look_up_without_a_proof_ends_no_attempt, Paid, charged: 80),
     ending!(the_look_up_of_another_provider_ends_no_attempt, Paid, charged: 80),
     ending!(a_check_finds_a_refund_without_a_webhook, Paid, charged: 50),
     ending!(a_check_lists_a_return, Failed, charged: 0, listed: MoneyReturned),
     ending!(a_look_up_that_has_missed_a_payment_ends_no_attempt, Paid, charged: 80),
-    ending!(holders_that_have_ended_leave_room, Paid, charged: 80),
 ];
 
 /// The setup with a look-up that finds nothing.
@@ -75,7 +71,7 @@ async fn a_payment_of_another_customer_is_a_question(stage: &Stage) -> Result<()
     stage.call_with(LISTING, send, look_up).await
 }
 
-/// The provider honours no keys.
+/// The provider honours no keys. The payment contradicts its holder, so a person is asked.
 async fn a_hidden_request_is_found_before_the_next_attempt(stage: &Stage) -> Result<()> {
     stage.call(LOOKING_UP, Hidden(Succeeded)).await?;
     stage.wait_ms(RETRY_MS).await;
@@ -124,20 +120,4 @@ async fn a_check_lists_a_return(stage: &Stage) -> Result<()> {
     stage.change(Returned).await?;
     stage.wait_ms(FLIGHT_MS).await;
     stage.call(LISTING, Answered(Succeeded)).await
-}
-
-/// During an outage, each try runs in a new process.
-async fn holders_that_have_ended_leave_room(stage: &Stage) -> Result<()> {
-    let setup = Setup {
-        keys_honoured: Some(Duration::from_secs(60)),
-        ..PLAIN
-    };
-    let charge = setup.charge(&stage.invoice, AMOUNT);
-    for number in 0..OWN_HOLDERS_MAX {
-        let send = async |permission| stage.send(setup.request(&permission), RequestLost);
-        let holder = format!("job-{number}");
-        stage.client.charge_once(&charge, &holder, send).await?;
-        stage.wait_ms(RETRY_MS).await;
-    }
-    stage.call(setup, Answered(Succeeded)).await
 }

@@ -125,8 +125,12 @@ impl Holder<'_> {
         stage.wait_ms(RETRY_MS).await;
 
         let permission = self.begin().await?;
-        let unknown = Outcome::Unknown(finish_request::Unknown::default());
-        self.finish(&permission, unknown, ChargeReason::OutcomeUnknown)
+        let lost = if self.function_ended {
+            Outcome::NoAnswer(finish_request::NoAnswer::default())
+        } else {
+            Outcome::Unknown(finish_request::Unknown::default())
+        };
+        self.finish(&permission, lost, ChargeReason::OutcomeUnknown)
             .await?;
         stage.wait_ms(FLIGHT_MS).await;
         let not_charged = finish_request::NotCharged {

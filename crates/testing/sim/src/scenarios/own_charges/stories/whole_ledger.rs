@@ -5,11 +5,12 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use billing_client::v1::{ChargeReason, InvoiceStatus, PersonReason};
 use billing_client::{AcquireOptions, ChargeOutcome, SessionOptions};
+use billing_core::limits::OWN_HOLDERS_MAX;
 
 use super::super::books::Status::{Pending, Succeeded};
-use super::super::setup::TTL;
-use super::super::stage::Fate::Answered;
-use super::super::stage::Stage;
+use super::super::setup::{Setup, TTL};
+use super::super::stage::Fate::{Answered, RequestLost};
+use super::super::stage::{AMOUNT, PLAIN, Stage};
 use super::endings::{StoryWithEnding, ending, play_all, play_all_while};
 use crate::world::World;
 
@@ -17,10 +18,15 @@ const STORIES: &[StoryWithEnding] = &[
     ending!(a_pause_stops_permissions_and_no_news, Paid, charged: 80),
     ending!(a_payment_id_is_compared_across_many_records, Paid, charged: 80),
 ];
+/// The clocks skip [`PAUSE_MS`] after each holder of these.
+const ACROSS_PAUSES: &[StoryWithEnding] =
+    &[ending!(holders_that_have_ended_leave_room, Paid, charged: 80)];
 /// The clocks skip [`DAYS_MS`] during these.
 const ACROSS_DAYS: &[StoryWithEnding] =
     &[ending!(an_overdue_debit_is_listed_and_still_blocks, Paid, charged: 80)];
 
+/// The wait after a holder without an answer doubles, and is 64 seconds after the seventh.
+const PAUSE_MS: u64 = 70_000;
 /// A pending payment is overdue three days after its expected end.
 const DAYS_MS: u64 = 4 * 24 * 3_600_000;
 /// The leader looks for new needs every five seconds.
@@ -36,6 +42,13 @@ pub fn play_each(world: &mut World) -> Result<()> {
     for story in STORIES {
         play_all(world, [story])?;
     }
+    play_all_while(world, ACROSS_PAUSES, |world| {
+        for _ in 0..OWN_HOLDERS_MAX {
+            world.run_for(Duration::from_millis(500))?;
+            world.skip(Duration::from_millis(PAUSE_MS))?;
+        }
+        Ok(())
+    })?;
     play_all_while(world, ACROSS_DAYS, |world| {
         world.run_for(Duration::from_secs(1))?;
         world.skip(Duration::from_millis(DAYS_MS))
@@ -94,4 +107,20 @@ async fn a_payment_id_is_compared_across_many_records(stage: &Stage) -> Result<(
     second
         .expect(InvoiceStatus::Review, Some(PersonReason::Question))
         .await
+}
+
+/// During an outage, each try runs in a new process.
+async fn holders_that_have_ended_leave_room(stage: &Stage) -> Result<()> {
+    let setup = Setup {
+        keys_honoured: Some(Duration::from_secs(3_600)),
+        ..PLAIN
+    };
+    let charge = setup.charge(&stage.invoice, AMOUNT);
+    for number in 0..OWN_HOLDERS_MAX {
+        let send = async |permission| stage.send(setup.request(&permission), RequestLost);
+        let holder = format!("job-{number}");
+        stage.client.charge_once(&charge, &holder, send).await?;
+        stage.wait_ms(PAUSE_MS).await;
+    }
+    stage.call(setup, Answered(Succeeded)).await
 }
