@@ -617,8 +617,8 @@ fn every_safety_rule_is_used_and_in_force() -> anyhow::Result<()> {
     );
     let mut used = BTreeSet::new();
     let mut wrong = Vec::new();
-    for name in crates()? {
-        for (path, text) in sources(format!("{}/src", folder_of(&name)))? {
+    for folder in source_folders()? {
+        for (path, text) in sources(folder)? {
             if path == list {
                 continue;
             }
@@ -632,6 +632,8 @@ fn every_safety_rule_is_used_and_in_force() -> anyhow::Result<()> {
                     .map(str::to_owned),
             );
         }
+    }
+    for name in crates()? {
         let manifest = manifest(&name)?;
         let features = manifest.get("features").and_then(|table| table.as_table());
         for (feature, enables) in features.into_iter().flatten() {

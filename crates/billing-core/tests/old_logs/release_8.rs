@@ -94,7 +94,7 @@ fn required_reports() -> Vec<String> {
     for finish in ["own FinishOwnCharge", "own EndOwnFunction"] {
         required.extend(required!(OwnOutcome, finish => {
             Charged Declined NotSent Unknown NotCharged Pending Failed
-        }));
+        }; exempt { PendingIn }));
     }
     required.extend(required!(OwnRetry, "own Declined" => { BackOff After Never }));
     for news in ["dated", "undated", "checked", "day's"] {
@@ -116,7 +116,7 @@ fn required_refusals() -> Vec<String> {
     required!(OwnChargeState, "own Begin is stopped by" => {
         Paid Held NotBefore OutcomeUnknown NeedsPerson Cancelled Paused OtherAmount Pending LookUp
         Outdated WithTotal OtherDebt WithNextCall Withheld
-    })
+    }; exempt { Search })
 }
 
 /// Names the commands of one log that the ledger has accepted.

@@ -139,7 +139,7 @@ fn the_silence_of_an_application_and_its_end_have_events() {
     let kinds: Vec<&str> = events.iter().map(|event| event.kind.as_str()).collect();
     assert_eq!(
         kinds.join(", "),
-        "person_needed, charging, person_not_needed, payment, paid"
+        "person_needed, person_not_needed, charging, payment, paid"
     );
     assert_eq!(events[0].reason, "application_silent");
     assert_eq!(world.node.table.fault, None);

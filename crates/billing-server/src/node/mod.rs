@@ -41,6 +41,7 @@ pub use crate::raft::error::CallError;
 pub use crate::raft::fail_stop::{EndReason, FailStop};
 pub use crate::raft::{bounds, error};
 pub use config::{BootstrapConfig, NodeConfig};
+#[cfg(feature = "program")]
 pub(crate) use counters::OwnCharges;
 pub use disk::damage::Damage;
 pub use membership::rules::{Change, Changed};

@@ -6,13 +6,13 @@ use std::{
     fs::{self, File},
     io::{self, Read},
     path::Path,
-    time::{Duration, UNIX_EPOCH},
+    time::Duration,
 };
 
 use billing_client::{ChargeOutcome, Found, LookUpOutcome, PaymentFailure, PaymentStatus};
 use billing_explain::typed::customer_id;
-use billing_proto::v1::RefundPurpose;
-use billing_types::{Currency, limits::FOUND_MAX};
+use billing_proto::{convert::timestamp, v1::RefundPurpose};
+use billing_types::{Currency, WallTime, limits::FOUND_MAX};
 
 /// A longer file states no outcome.
 const OUTCOME_BYTES_MAX: u64 = 4_096;
@@ -258,7 +258,7 @@ fn parse_found(line: &str) -> Option<Found> {
         found = found.currency(currency.as_str());
     }
     if let Some(unix_ms) = at {
-        found = found.at(UNIX_EPOCH.checked_add(Duration::from_millis(unix_ms.parse().ok()?))?);
+        found = found.at(timestamp(WallTime(unix_ms.parse().ok()?)).try_into().ok()?);
     }
     // A customer that no invoice can have counts as not stated.
     if let Some(Ok(id)) = customer.map(customer_id) {
@@ -314,7 +314,7 @@ mod tests {
             payment_id: "p1".to_owned(),
             amount_minor: Some(4_900),
         };
-        let at = UNIX_EPOCH + Duration::from_secs(1_800_000_000);
+        let at = timestamp(WallTime(1_800_000_000_000)).try_into().unwrap();
         let expected = vec![
             Found::new(charged, None)
                 .currency("EUR")

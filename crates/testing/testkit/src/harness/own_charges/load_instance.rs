@@ -178,9 +178,11 @@ impl Shop {
         if (number + 1).is_multiple_of(LOSE_REQUEST_EVERY)
             && self.state().lost_requests.insert(number)
         {
-            return Err("the request is lost".into());
+            return Ok(ChargeOutcome::no_answer("the request is lost"));
         }
-        self.wait_if_held(Moment::BeforePayment, &id).await?;
+        if self.is_lost_while_held(Moment::BeforePayment, &id).await {
+            return Ok(ChargeOutcome::no_answer("the connection is lost"));
+        }
         let mut books = self.books.lock().await;
         let payment_id = books.charge(charge, false);
         if books.amounts(&id).len() > 1 {
@@ -188,23 +190,21 @@ impl Shop {
             self.state().violation.get_or_insert(violation);
         }
         drop(books);
-        self.wait_if_held(Moment::AfterPayment, &id).await?;
-        if (number + 1).is_multiple_of(LOSE_REPLY_EVERY) {
-            return Err("the reply is lost".into());
+        let is_lost = self.is_lost_while_held(Moment::AfterPayment, &id).await;
+        if is_lost || (number + 1).is_multiple_of(LOSE_REPLY_EVERY) {
+            return Ok(ChargeOutcome::no_answer("the reply is lost"));
         }
         Ok(ChargeOutcome::charged(&payment_id))
     }
 
-    async fn wait_if_held(&self, moment: Moment, id: &str) -> Result<(), AnyError> {
+    async fn is_lost_while_held(&self, moment: Moment, id: &str) -> bool {
         let hold = self.state().hold.take_if(|hold| hold.moment == moment);
-        if let Some(hold) = hold {
-            // Fails only if the test has given up, which releases the charge.
-            let _ = hold.began.send(id.to_owned());
-            if hold.released.await.is_ok() {
-                return Err("the connection is lost".into());
-            }
-        }
-        Ok(())
+        let Some(hold) = hold else {
+            return false;
+        };
+        // Fails only if the test has given up, which releases the charge.
+        let _ = hold.began.send(id.to_owned());
+        hold.released.await.is_ok()
     }
 
     async fn look_up(&self, attempt: LookUp) -> Result<LookUpOutcome, AnyError> {
