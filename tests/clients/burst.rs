@@ -43,10 +43,13 @@ impl Burst {
         format!("burst {} {} {TOTAL_MINOR}", self.prefix, self.charges)
     }
 
-    /// Fails if the nodes have got more Begins and reports than the budget of copies allows.
-    pub fn check_requests(&self, requests: usize) -> Result<()> {
+    /// Fails if the nodes have got more Begins and reports than the budget of copies allows. A new
+    /// leader asks for each look-up again, which costs a further Begin.
+    pub fn check_requests(&self, requests: usize, elections: usize) -> Result<()> {
         let needed = 3 * self.charges;
-        let max = self.charges * REQUESTS_PER_TEN_CHARGES_MAX / 10 + self.clients * FIRST_COPIES;
+        let max = self.charges * REQUESTS_PER_TEN_CHARGES_MAX / 10
+            + self.clients * FIRST_COPIES
+            + self.charges * elections;
         ensure!(
             (needed..=max).contains(&requests),
             "the nodes have got {requests} requests, and not {needed} to {max}"

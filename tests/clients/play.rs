@@ -56,6 +56,7 @@ pub async fn play(
         version: 1,
         instances: BTreeMap::new(),
         proxies: BTreeMap::new(),
+        counted_from_term: 0,
         with_foreign_node: None,
         on_foreign_ledger: None,
         winner: None,
@@ -92,6 +93,8 @@ struct CaseRun<'a> {
     instances: BTreeMap<Who, Instance>,
     /// An instance without a proxy calls the nodes directly.
     proxies: BTreeMap<Who, Proxy>,
+    /// The Raft term at `CountRequests`.
+    counted_from_term: u64,
     with_foreign_node: Option<Who>,
     on_foreign_ledger: Option<Who>,
     /// The instance that has got the permission in [`Step::Race`].
@@ -271,8 +274,15 @@ impl CaseRun<'_> {
             Step::Mend(who) => self.proxies[&who].mend(),
             Step::ForeignNodeFirst(who) => self.with_foreign_node = Some(who),
             Step::UsesForeignLedger(who) => self.on_foreign_ledger = Some(who),
-            Step::CountRequests(who) => drop(self.proxies.insert(who, Proxy::default())),
-            Step::FewRequests(who) => self.burst.check_requests(self.proxies[&who].requests())?,
+            Step::CountRequests(who) => {
+                self.proxies.insert(who, Proxy::default());
+                self.counted_from_term = self.nodes.term().await?;
+            }
+            Step::FewRequests(who) => {
+                let elections = self.nodes.term().await? - self.counted_from_term;
+                let requests = self.proxies[&who].requests();
+                self.burst.check_requests(requests, elections.try_into()?)?;
+            }
             Step::SlowDisks => self.leader_fault.inject(self.nodes.slow_disks()).await?,
             Step::KillLeader => self.leader_fault.inject(self.nodes.kill_leader()).await?,
             Step::FreezeLeader => self.leader_fault.inject(self.nodes.freeze_leader()).await?,
