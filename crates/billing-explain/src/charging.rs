@@ -85,8 +85,8 @@ impl Trouble {
             }
             (Trouble::Missed, Audience::Operator) => {
                 "search the provider for that payment yourself; if it is there, correct the look-up \
-                 or raise in_flight, and let the application call charge_once for the invoice; \
-                 otherwise void the payment"
+                 or raise in_flight, stop all instances before a corrected one starts, and let the \
+                 application call charge_once for the invoice; otherwise void the payment"
             }
             (Trouble::Missed, Audience::Clerk) => {
                 "Your application's search at the provider may be broken, so it would not notice a \

@@ -197,12 +197,16 @@ fn check_retried(date: &str, story: &str) {
 }
 
 #[test]
-fn a_success_that_is_dated_after_an_undated_return_is_a_question() {
-    check_retried(
-        "",
-        "10d  ana answers inv/2 all P1 succeeded dated 9d => needs a person: REVIEW
-              alarm: inv P1#2: charged under an attempt that was not open",
-    );
+fn a_second_success_is_a_question_whenever_the_ledger_has_heard_of_an_undated_return() {
+    for date in ["4d", "9d"] {
+        check_retried(
+            "",
+            &format!(
+                "10d  ana answers inv/2 all P1 succeeded dated {date} => needs a person: REVIEW
+                      alarm: inv P1#2: charged under an attempt that was not open"
+            ),
+        );
+    }
 }
 
 #[test]
@@ -217,9 +221,24 @@ fn a_debit_that_runs_again_blocks_the_invoice_and_its_first_success_adds_no_mone
              11d  questions of inv             => none"
         ),
     );
+    let list = "P1 succeeded ; P1 returned R1 of 80 ; P1 pending";
     check_retried(
         "",
-        "10d  ana answers inv/2 all P1 succeeded ; P1 returned R1 of 80 ; P1 pending => pending: P1 of L.1.inv",
+        &format!(
+            "10d  ana answers inv/2 all {list} => pending: P1 of L.1.inv
+             11d  ana asks inv of 80 looks 1h  => look up; pending: P1 of L.1.inv
+             11d  ana answers inv/1 all {list} => pending: P1 of L.1.inv
+             11d  questions of inv             => none"
+        ),
+    );
+}
+
+#[test]
+fn a_second_success_in_the_list_that_brings_the_return_is_a_question() {
+    check_proven(
+        "2d  ana asks inv of 80 looks 1h => check L.1.inv; paid by P1
+         2d  ana answers inv/1 all P1 succeeded dated 2d ; P1 returned R1 of 80 dated 1d => needs a person: REVIEW
+             alarm: inv P1#2: charged under an attempt that was not open",
     );
 }
 

@@ -8,7 +8,7 @@ use billing_types::{
     Reference, Rejection, ReportNews, ReportPayment, WallTime, rule,
 };
 
-use crate::ledger::money::dates_of_return;
+use crate::ledger::money::{dates_of_return, has_assumed_date};
 use crate::ledger::own_charge::payment::news::{Sighting, named_attempt, record_sighting};
 use crate::ledger::own_charge::payment::pending::keep_final_failure;
 use crate::ledger::own_charge::payment::tracked::{
@@ -40,7 +40,7 @@ pub(super) enum Shown {
 }
 
 /// Returns the statuses that count, in the order in which to record them: the payments that have only
-/// failed, the other payments, and the money that has gone back, each by date.
+/// failed, the other payments, and the money that has gone back with what has followed, each by date.
 pub(super) fn ranked(all: &[Found]) -> Vec<&Found> {
     let mut ranked: Vec<&Found> = all
         .iter()
@@ -48,7 +48,10 @@ pub(super) fn ranked(all: &[Found]) -> Vec<&Found> {
         .collect();
     ranked.sort_by_cached_key(|found| {
         let has_only_failed = statuses_of(found, all).all(|same| is_failure(&same.status));
-        (!has_only_failed, is_money_back(&found.status), found.at)
+        let follows_return = statuses_of(found, all)
+            .any(|same| matches!(same.status, PaymentStatus::Returned(_)) && is_later(found, same));
+        let comes_last = follows_return || is_money_back(&found.status);
+        (!has_only_failed, comes_last, found.at)
     });
     ranked
 }
@@ -60,17 +63,21 @@ fn statuses_of<'a>(found: &'a Found, all: &'a [Found]) -> impl Iterator<Item = &
 /// Whether another status of the same payment makes this one obsolete.
 fn is_outranked(found: &Found, all: &[Found]) -> bool {
     use PaymentStatus::{Failed, Pending, Returned, Succeeded};
-    let is_later = |a: &Found, b: &Found| b.at.is_some() && a.at > b.at;
     let was_returned = statuses_of(found, all).any(|other| matches!(other.status, Returned(_)));
     statuses_of(found, all).any(|other| match (&found.status, &other.status) {
         // The provider may have presented it again.
         (Pending { .. }, Succeeded { .. }) if was_returned => is_later(other, found),
+        (Succeeded { .. }, Pending { .. }) if was_returned => found.at.is_none(),
         (Pending { .. } | Failed(_), Succeeded { .. }) | (Failed(_), Pending { .. }) => {
             !is_later(found, other)
         }
         (Pending { .. }, Failed(_)) => is_later(other, found),
         _ => false,
     })
+}
+
+fn is_later(one: &Found, other: &Found) -> bool {
+    other.at.is_some() && one.at > other.at
 }
 
 fn is_failure(status: &PaymentStatus) -> bool {
@@ -187,7 +194,7 @@ fn source_of(
     let is_news = match &found.status {
         PaymentStatus::Succeeded { .. } if !is_recorded => true,
         PaymentStatus::Succeeded { .. } if found.at.is_some() && loss_of(invoice, id).is_some() => {
-            returned_at(invoice, &entry).is_some_and(|at| found.at > Some(at))
+            found.at > last_moved_at(invoice, &entry)
         }
         PaymentStatus::Succeeded { .. } if is_awaited => search.is_current,
         PaymentStatus::Succeeded { .. } => found.at.is_some() && search.is_check,
@@ -220,14 +227,14 @@ fn source_of(
     is_news.then_some(look_up)
 }
 
-/// Returns the date of the entry's newest return, or else when the ledger heard of that.
-fn returned_at(invoice: &Invoice, entry: &Reference) -> Option<WallTime> {
+/// Returns the date of the entry's newest dated return, or else that of the entry itself. A success
+/// with a later date may be a second one.
+fn last_moved_at(invoice: &Invoice, entry: &Reference) -> Option<WallTime> {
     let account = invoice.account();
-    let returns = account
-        .book
-        .returns_of(entry)
-        .filter(|line| line.is_dispute());
-    returns.filter_map(Line::at).max()
+    let is_dated = |line: &&Line| line.is_dispute() && !has_assumed_date(invoice, &account, line);
+    let returns = account.book.returns_of(entry).filter(is_dated);
+    let returned_at = returns.filter_map(Line::at).max();
+    returned_at.or_else(|| account.book.line(entry)?.at())
 }
 
 /// Whether this is a success that states the invoice's customer, its currency and the amount due.
