@@ -53,7 +53,8 @@ fn search_answer(answer: Option<&Answer>) -> Result<SearchAnswer, OutOfBounds> {
         }
         Some(Answer::Charged(charged)) => {
             let paid = payment(charged)?;
-            let (amount, currency) = (paid.amount, paid.currency);
+            let amount = paid.amount;
+            let currency = paid.currency;
             let Some(id) = paid.id else {
                 return Ok(SearchAnswer::ChargedWithoutId { amount, currency });
             };

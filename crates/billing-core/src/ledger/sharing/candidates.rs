@@ -281,7 +281,7 @@ impl Ledger {
             .collect();
         let has_excess = paid.account().sums.excess() > 0;
         let has_shares = !recipients_of(paid, id).is_empty();
-        // An attempt may have claimed the payment since, and nobody can split such a payment.
+        // An attempt may have claimed the payment since, and `check_split` refuses such a payment.
         let is_claimed = holds_doubted_payments(&self.cx) && is_of_attempt(paid, id);
         let is_offered = may_have_some_of(paid, id) && !is_claimed;
         if !asked.is_empty() && is_offered && (lists_others || has_excess) {

@@ -1,7 +1,8 @@
 //! The scenario `own_charges_restores`: a backup is taken during the faults of `own_charges`,
 //! charges continue, and then every disk is lost. The operator restores the backup, which lacks the
 //! newest invoices, payments and news, and follows docs/operate/backup.md. Then the faults
-//! continue. In half of the runs, the export lacks each invoice whose look-up must find what was lost.
+//! continue. In half of the runs, the operator leaves out of the export each invoice whose lost
+//! payments the application's look-up can find.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
