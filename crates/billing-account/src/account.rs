@@ -602,8 +602,10 @@ fn doubt_that_matters(
             (!is_explained && sums.balance.due > 0 && unpaid > 0).then_some(Question::Short)
         }
         Doubt::Unexpected | Doubt::Uncounted => None,
-        // The refund may have taken the invoice's only payment.
-        Doubt::MayHaveOtherId if book.is_plain(raised_at) => Some(Question::Contradicted),
+        // The refund may have taken the invoice's only payment, or only a part of the true amount.
+        Doubt::MayHaveOtherId | Doubt::OtherReportedSum if book.is_plain(raised_at) => {
+            Some(Question::Contradicted)
+        }
         _ if is_given_back => None,
         Doubt::NotSubmitted => (!is_listed).then_some(Question::NotSubmitted),
         Doubt::AttemptNotOpen

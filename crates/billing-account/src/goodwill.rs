@@ -3,6 +3,7 @@
 //!
 //! A refund is money that the merchant no longer holds. Only a stored fact gives it up.
 
+use billing_types::entry::VoidReason;
 use billing_types::ids::WallTime;
 use billing_types::journal::{EntryDate, Fact, FactKind, Origin};
 use billing_types::limits::DAY_MS;
@@ -99,14 +100,7 @@ pub(crate) fn unexplained(journal: &[Fact], book: &Book, stored: &Returned, refu
     }
     let excess = excess_at(book, stored, refund.position - 1)
         .saturating_sub(missing_at(book, refund.position));
-    // The refund's news may be late, so that excess may be newer than the refund.
-    let mut earlier = changes(book)
-        .into_iter()
-        .filter(|position| (1..refund.position).contains(position));
-    let is_overtaken = earlier.any(|position| is_later(journal, book, position, refund));
-    // So may news without a date, unless it has just the advised amount.
-    let is_undated = refund.origin != Origin::Operator && book.has_assumed_date(journal, refund);
-    let is_sure = !is_overtaken && (!is_undated || excess == refund.amount);
+    let is_sure = has_met_excess(journal, book, refund, excess);
     let excess = if is_sure { excess } else { 0 };
     let rest = refund.amount.saturating_sub(excess + refund.goodwill());
     let gives_it_up = |line: &WaiverLine| {
@@ -119,6 +113,36 @@ pub(crate) fn unexplained(journal: &[Fact], book: &Book, stored: &Returned, refu
     } else {
         rest
     }
+}
+
+/// Whether the `excess` that the journal has before the refund is surely the one that the merchant
+/// had when it made that refund. News comes in any order.
+///
+/// For example, two payments make an excess of 29, and a bank takes one of them back. A gift of 49
+/// that is reported before that return has returned no excess.
+fn has_met_excess(journal: &[Fact], book: &Book, refund: &Line, excess: u64) -> bool {
+    let reversals = book.lines.iter().filter_map(|line| {
+        let void = line.void.filter(|void| void.reason == VoidReason::Reversed);
+        void.map(|void| void.position)
+    });
+    let is_late = changes(book)
+        .into_iter()
+        .chain(reversals)
+        .filter(|position| (1..refund.position).contains(position))
+        .any(|position| is_later(journal, book, position, refund));
+    let is_early = book
+        .counted()
+        .filter(|line| line.is_dispute() && line.position > refund.position)
+        .any(|line| !is_later(journal, book, line.position, refund));
+    if is_late || is_early {
+        return false;
+    }
+    if refund.origin == Origin::Operator || !book.has_assumed_date(journal, refund) {
+        return true;
+    }
+    // News without a date must have just the advised amount, of money that was there to refund.
+    let payment = refund.kind().payment().and_then(|id| book.line(id));
+    excess == refund.amount && payment.is_some_and(|line| line.refunded <= line.worth())
 }
 
 /// Returns how much of a refund's goodwill later facts put in question.

@@ -161,6 +161,15 @@ impl Books {
         self.given_up -= self.goodwill(View::Real) - before;
     }
 
+    /// Books the goodwill of the reported refunds as a plain waiver. What is owed stays the same.
+    pub fn book_gifts_as_waiver(&mut self) {
+        let reported = self.real(Kind::Refund).filter(|refund| refund.is_reported);
+        let refunds: Vec<Entry> = reported.cloned().collect();
+        for refund in refunds {
+            self.book_as_goodwill(&refund.id, refund.amount);
+        }
+    }
+
     pub fn reverse(&mut self, id: &str) {
         self.change(id, |entry| entry.is_real = false);
     }

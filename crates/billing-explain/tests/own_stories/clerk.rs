@@ -525,6 +525,11 @@ impl World {
     fn cancel_by_clerk(&mut self) -> Result<Reply, Rejection> {
         self.books.is_cancelled = true;
         self.books.give_up_rest();
+        // The cancellation also gives up the gifts that the shop has told nobody of.
+        let sum = self.node.facts().own_sum().map(|sum| sum.goodwill_minor);
+        if sum == Some(0) {
+            self.books.book_gifts_as_waiver();
+        }
         self.node.cancel()
     }
 

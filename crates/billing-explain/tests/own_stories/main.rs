@@ -41,6 +41,11 @@ const KEPT_SEEDS: [u64; 15] = [
     10_267, 12_262, 13_463, 13_730, 24_947, 35_768, 36_284, 333_714, 707_719, 708_749, 708_781,
     723_217, 726_349, 727_857, 729_000,
 ];
+/// These have too, with the rare steps.
+const KEPT_ROUGH_SEEDS: [u64; 9] = [
+    5_035_435, 6_011_170, 7_002_062, 7_004_299, 7_011_263, 7_011_816, 7_015_022, 7_015_602,
+    7_017_291,
+];
 const THREADS_MAX: usize = 4;
 /// For each demand.
 const SHRUNK_MAX: usize = 12;
@@ -96,8 +101,9 @@ fn the_money_is_right_or_listed_and_the_advice_empties_the_list() {
 
 #[test]
 fn the_stories_that_have_found_rare_faults_hold() {
-    for seed in KEPT_SEEDS {
-        let story = Story::draw_without_rare_steps(seed);
+    let plain = KEPT_SEEDS.map(|seed| (seed, Story::draw_without_rare_steps(seed)));
+    let rough = KEPT_ROUGH_SEEDS.map(|seed| (seed, Story::draw(seed)));
+    for (seed, story) in plain.into_iter().chain(rough) {
         if let Some(demand) = broken_by(&story, RELEASE) {
             print_failure(
                 demand,

@@ -2,7 +2,9 @@
 
 use crate::ledger::money::decide_by_balance;
 use billing_types::own_invoice::OwnVersion;
-use billing_types::{Origin, OwnChargeState, OwnDebt, Owner, Priority, Reply, StateDebt};
+use billing_types::{
+    Origin, OwnChargeState, OwnDebt, Owner, Priority, Reply, StateDebt, SubmitInvoice,
+};
 
 use crate::ledger::collection::asks_only_about_version;
 use crate::ledger::money::{adopt_one_sum_for_version, apply_statement, store_correction};
@@ -19,6 +21,9 @@ pub(crate) fn raise_version(
         return;
     }
     adopt_one_sum_for_version(cx, invoice, debt);
+    if let Some(submit) = total_under_waiting_customer(invoice, debt) {
+        count_total(cx, invoice, &submit);
+    }
     let next_debt = Some(debt.clone());
     let known = invoice.extension.version.as_deref();
     let is_accepted = known.is_some_and(|known| known.is_accepted && known.next_debt == next_debt);
@@ -30,6 +35,24 @@ pub(crate) fn raise_version(
     follow_version(cx, invoice);
 }
 
+/// Returns the recorded debt with the total of a new version, if the version before it has changed
+/// only the customer, and the new one only the total. That total is then about the recorded debt,
+/// whoever owes it.
+fn total_under_waiting_customer(invoice: &Invoice, new: &OwnDebt) -> Option<SubmitInvoice> {
+    let (recorded, waiting) = invoice.debt().zip(invoice.next_debt())?;
+    let counts = invoice.has_plain_sum()
+        && !invoice.is_version_accepted()
+        && (waiting.total, waiting.currency) == (recorded.total, recorded.currency)
+        && (&new.customer, new.currency) == (&waiting.customer, waiting.currency)
+        && new.total != recorded.total;
+    let debt = OwnDebt {
+        total: new.total,
+        ..recorded
+    };
+    let priority = invoice.submission.as_ref()?.priority;
+    counts.then(|| submission_of(&invoice.id, &debt, priority))
+}
+
 /// Records the debt of the highest version. Another total counts at once. Another customer or
 /// currency counts only on an open invoice whose money neither is recorded nor may run.
 ///
@@ -39,21 +62,21 @@ pub(crate) fn follow_version(cx: &mut Context, invoice: &mut InvoiceHandle) {
     let Some(next) = invoice.next_debt().cloned() else {
         return;
     };
-    if invoice.has_one_sum() {
-        count_total(cx, invoice);
+    if let Some(submit) = invoice.next_total().filter(|_| invoice.has_one_sum()) {
+        count_total(cx, invoice, &submit);
     }
     if Some(&next) == invoice.debt().as_ref() || restate(cx, invoice, &next) {
         invoice.end_next_debt();
     }
 }
 
-/// Lets the total of the highest version count, unless the journal is full.
-fn count_total(cx: &mut Context, invoice: &mut InvoiceHandle) {
-    let Some((submit, recorded)) = invoice.next_total().zip(invoice.submission.clone()) else {
+/// Lets the total of a version count, unless the journal is full.
+fn count_total(cx: &mut Context, invoice: &mut InvoiceHandle, submit: &SubmitInvoice) {
+    let Some(recorded) = invoice.submission.clone() else {
         return;
     };
     let origin = std::mem::replace(&mut cx.origin, Origin::Ledger);
-    if store_correction(cx, invoice, &recorded, &submit).is_ok() {
+    if store_correction(cx, invoice, &recorded, submit).is_ok() {
         invoice.change().extension.open_amount_at = None;
     }
     cx.origin = origin;
