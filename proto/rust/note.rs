@@ -56,9 +56,7 @@ pub(crate) fn note(view: &InvoiceView) -> String {
     }
     notes.extend(about_balance(view));
     let unrecorded = own_charge(view).into_iter().flat_map(|own| &own.unrecorded);
-    notes.extend(
-        unrecorded.filter_map(|news| Some(format!("news about {} is not recorded", news.id()?))),
-    );
+    notes.extend(unrecorded.map(|news| format!("news about {} is not recorded", news.id())));
     if let Some(object) = view.object.as_ref().filter(|_| view.closing_object) {
         notes.push(format!(
             "{object} can be paid until a worker has cancelled it at the provider"

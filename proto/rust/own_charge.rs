@@ -132,6 +132,22 @@ impl TryFrom<&v1::FinishRequest> for FinishOwnCharge {
     type Error = OutOfBounds;
     fn try_from(request: &v1::FinishRequest) -> Result<Self, OutOfBounds> {
         let outcome = match &request.outcome {
+            Some(
+                Outcome::Charged(Charged {
+                    payment_id,
+                    currency,
+                    ..
+                })
+                | Outcome::Pending(Pending {
+                    payment_id,
+                    currency,
+                    ..
+                }),
+            ) if value_or_none(currency, Currency::new).is_err() => OwnOutcome::Unknown {
+                detail: detail(&format!(
+                    "the payment {payment_id} was reported with an unknown currency"
+                )),
+            },
             Some(Outcome::Charged(charged)) => OwnOutcome::Charged(payment(charged)?),
             Some(Outcome::Pending(accepted)) => match pending(accepted) {
                 Ok(pending) => match value_or_none(&accepted.currency, Currency::new)? {
@@ -476,11 +492,14 @@ fn unrecorded(news: &UnrecordedNews) -> v1::UnrecordedNews {
     let (kind, amount_minor) = match &news.status {
         PaymentStatus::Returned(back) => (v1::EntryKind::Dispute, amount_to_wire(back.amount)),
         PaymentStatus::Refunded(back) => (v1::EntryKind::Refund, amount_to_wire(back.amount)),
-        _ => (v1::EntryKind::Unspecified, 0),
+        PaymentStatus::Reversed(_) => (v1::EntryKind::Unspecified, 0),
+        PaymentStatus::Succeeded { .. }
+        | PaymentStatus::Pending { .. }
+        | PaymentStatus::Failed(_) => (v1::EntryKind::Payment, 0),
     };
     v1::UnrecordedNews {
         payment_id: news.payment.to_string(),
-        id: text_or_empty(news.id()),
+        id: news.id().to_string(),
         kind: kind.into(),
         amount_minor,
         other_invoice_id: String::new(),
@@ -528,6 +547,18 @@ mod tests {
     fn a_pending_payment_without_an_id_is_unknown() {
         let outcome = outcome_of(Some(Outcome::Pending(Pending::default())));
         assert!(matches!(outcome, OwnOutcome::Unknown { .. }));
+    }
+
+    #[test]
+    fn a_payment_in_an_unknown_currency_is_unknown_and_keeps_its_id() {
+        let charged = Charged {
+            payment_id: "pay_7".into(),
+            currency: "euro".into(),
+            ..Charged::default()
+        };
+        let detail = detail("the payment pay_7 was reported with an unknown currency");
+        let outcome = outcome_of(Some(Outcome::Charged(charged)));
+        assert_eq!(outcome, OwnOutcome::Unknown { detail });
     }
 
     #[test]

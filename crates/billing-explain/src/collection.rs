@@ -207,7 +207,7 @@ fn words(reason: PersonReason) -> Words {
         },
         PersonReason::UnrecordedNews => Words {
             label: "News not recorded",
-            sentence: "billingd could not record a return, a refund or a reversal, so its sums may \
+            sentence: "billingd could not record money that your provider reports, so its sums may \
                        be wrong.",
             for_clerk: "Compare the invoice with your provider, record what is missing, and mark \
                         the news as checked. Until then, refund nothing.",

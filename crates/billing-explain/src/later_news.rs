@@ -23,7 +23,7 @@ impl InvoiceFacts {
         Some(&second.same_as_entry_id)
     }
 
-    /// Returns the returns, refunds and reversals that the ledger could not record.
+    /// Returns the news that the ledger could not record.
     pub fn unrecorded_news(&self) -> &[v1::UnrecordedNews] {
         self.own_charge().map_or(&[], |own| &own.unrecorded)
     }
@@ -79,6 +79,7 @@ pub(crate) fn unrecorded_clause(state: &InvoiceFacts, news: &v1::UnrecordedNews)
     let what = match news.kind() {
         EntryKind::Dispute => format!("the return {id} of {sum} from payment {payment}"),
         EntryKind::Refund => format!("the refund {id} of {sum} from payment {payment}"),
+        EntryKind::Payment => format!("the payment {payment}"),
         _ => format!("the reversal of {id} of payment {payment}"),
     };
     format!("billingd could not record {what}, which the provider reports")

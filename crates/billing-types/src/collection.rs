@@ -84,7 +84,7 @@ pub enum PersonReason {
     NoPaymentFound,
     /// A bank has taken money of a cancelled invoice back, which the cancellation has not given up.
     LateReturn,
-    /// The ledger could not record a return, a refund or a reversal.
+    /// The ledger could not record money that the provider reports.
     UnrecordedNews,
     /// Its application calls, and Begin keeps refusing: see [`crate::own_charge::RefusedBegins`].
     BeginRefused,

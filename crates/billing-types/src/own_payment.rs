@@ -95,7 +95,7 @@ pub struct EarlyNews {
     pub day: Option<TimeRange>,
 }
 
-/// A return, a refund or a reversal that the ledger could not record.
+/// A return, a refund, a reversal or a look-up's payment that the ledger could not record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnrecordedNews {
     pub payment: Reference,
@@ -107,15 +107,15 @@ pub struct UnrecordedNews {
 }
 
 impl UnrecordedNews {
-    /// Returns the id of the return or the refund. None: the news is about neither.
+    /// Returns the id of the return or the refund, or else that of the payment.
     #[must_use]
-    pub fn id(&self) -> Option<&Reference> {
+    pub fn id(&self) -> &Reference {
         match &self.status {
-            PaymentStatus::Returned(back) | PaymentStatus::Refunded(back) => Some(&back.id),
-            PaymentStatus::Reversed(id) => Some(id),
+            PaymentStatus::Returned(back) | PaymentStatus::Refunded(back) => &back.id,
+            PaymentStatus::Reversed(id) => id,
             PaymentStatus::Succeeded { .. }
             | PaymentStatus::Pending { .. }
-            | PaymentStatus::Failed(_) => None,
+            | PaymentStatus::Failed(_) => &self.payment,
         }
     }
 }

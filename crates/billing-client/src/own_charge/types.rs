@@ -10,8 +10,8 @@ use billing_proto::v1::finish_request::{
     Charged, Declined, NoAnswer, NotSent, Outcome, Pending, Unknown,
 };
 use billing_proto::{Failure, v1};
+use billing_types::FencingToken;
 use billing_types::limits::RETRY_IN_MS_MIN;
-use billing_types::{Currency, FencingToken};
 
 #[cfg(doc)]
 use crate::Client;
@@ -435,23 +435,9 @@ impl ChargeOutcome {
             }),
             Self::InCurrency { outcome, currency } => {
                 let mut stated = outcome.to_wire();
-                if let Outcome::Charged(Charged {
-                    payment_id,
-                    currency: code,
-                    ..
-                })
-                | Outcome::Pending(Pending {
-                    payment_id,
-                    currency: code,
-                    ..
-                }) = &mut stated
+                if let Outcome::Charged(Charged { currency: code, .. })
+                | Outcome::Pending(Pending { currency: code, .. }) = &mut stated
                 {
-                    // The cluster would refuse this report.
-                    if Currency::new(currency).is_err() {
-                        return unknown(&format!(
-                            "the payment {payment_id} was reported with an unknown currency"
-                        ));
-                    }
                     code.clone_from(currency);
                 }
                 stated

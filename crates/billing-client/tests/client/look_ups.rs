@@ -202,10 +202,9 @@ async fn only_a_returned_outcome_says_that_the_function_has_ended() -> Result<()
         report(|_| Ok(ChargeOutcome::charged("pay_7").currency("USD"))).await?,
         (Outcome::Charged(charged), true) if charged.currency == "USD"
     );
-    let unknown: [fn(Permission) -> _; 4] = [
+    let unknown: [fn(Permission) -> _; 3] = [
         |_| Err("a time-out".into()),
         |_| Ok(ChargeOutcome::Unknown(String::new())),
-        |_| Ok(ChargeOutcome::charged("pay_7").currency("euro")),
         // Without `sends_reference`, a look-up searches for the key.
         |permission| Ok(ChargeOutcome::no_answer(permission.reference())),
     ];

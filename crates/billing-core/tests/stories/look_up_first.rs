@@ -400,14 +400,151 @@ fn a_pending_payment_keeps_its_currency_for_its_success() {
 
 #[test]
 fn holders_that_have_ended_leave_room_for_further_ones_and_still_make_a_decline_uncertain() {
-    let mut play = crate::early_news::empty(false);
-    for holder in 1..=12 {
-        let at_ms = holder * 3_600_000;
-        let answer = play.ask(at_ms, &format!("w{holder} asks inv of 80 keys 30d"));
-        assert!(answer.starts_with("L.1.inv"), "holder {holder}: {answer}");
-        let outcome = if holder < 12 { "unknown" } else { "declined" };
-        let report = format!("w{holder} finishes inv/1 {outcome} ended token {holder}");
-        let answer = play.ask(at_ms, &report);
-        assert!(holder < 12 || answer.starts_with("unknown"), "{answer}");
+    for last in ["declined", "unsent"] {
+        let mut play = crate::early_news::empty(false);
+        for holder in 1..=12 {
+            let at_ms = holder * 3_600_000;
+            let answer = play.ask(at_ms, &format!("w{holder} asks inv of 80 keys 30d"));
+            assert!(answer.starts_with("L.1.inv"), "holder {holder}: {answer}");
+            let outcome = if holder < 12 { "unknown" } else { last };
+            let report = format!("w{holder} finishes inv/1 {outcome} ended token {holder}");
+            let answer = play.ask(at_ms, &report);
+            let is_open =
+                holder < 12 || play.ask(at_ms, "ben asks inv of 80").starts_with("unknown");
+            assert!(is_open, "{last}: {answer}");
+        }
+    }
+}
+
+#[test]
+fn an_answer_that_is_too_old_makes_its_caller_wait() {
+    check_asked(
+        "6min  ana answers inv/1 none      => not before 300000 ms
+         7min  ana asks inv of 80 looks 1h => look L.1.inv up first",
+    );
+}
+
+#[test]
+fn a_found_payment_that_the_ledger_must_refuse_lists_the_invoice() {
+    let running: Vec<String> = (2..=34).map(|nth| format!("P{nth} pending")).collect();
+    check_proven(&format!(
+        "1h  ana asks inv of 80 looks 1h => check L.1.inv; paid by P1
+         1h  ana answers inv/1 all P1 succeeded ref 1 ; {} => paid by P1
+         1h  case of inv                 => unrecorded_news",
+        running.join(" ; ")
+    ));
+}
+
+#[test]
+fn a_struck_payment_that_the_look_up_still_shows_is_a_question_once() {
+    for date in ["", "dated 0s"] {
+        check_proven(&format!(
+            "1d  op strikes P1 of inv         => FAILED
+             1d  ana changes inv retry card-2 => not before 0 ms; 80 due
+             1d  ana asks inv of 80 looks 1h  => look L.2.inv up first
+             1d  ana answers inv/2 all P1 succeeded ref 1 {date} => needs a person: REVIEW
+                 alarm: inv P1#2: charged under an attempt that was not open
+             2d  op strikes P1#2 of inv       => FAILED
+             2d  ana changes inv retry card-3 => not before 0 ms; 80 due
+             2d  ana asks inv of 80 looks 1h  => look L.3.inv up first
+             2d  ana answers inv/3 all P1 succeeded ref 1 {date} => not before 0 ms"
+        ));
+    }
+}
+
+#[test]
+fn a_second_success_is_a_question_although_a_check_has_dated_the_payment_with_it() {
+    check_proven(
+        "5d  ana asks inv of 80 looks 1h                  => check L.1.inv; paid by P1
+         5d  ana answers inv/1 all P1 succeeded dated 4d  => paid by P1
+         6d  web tells inv P1 returned R1 of 80           => needs a person: FAILED
+         7d  ana changes inv retry card-2                 => not before 0 ms; 80 due
+         7d  ana asks inv of 80 looks 1h                  => look L.2.inv up first
+         7d  ana answers inv/2 all P1 succeeded dated 4d  => needs a person: REVIEW
+             alarm: inv P1#2: charged under an attempt that was not open",
+    );
+}
+
+#[test]
+fn a_success_before_the_return_in_its_list_is_no_second_one() {
+    check_retried(
+        "",
+        "10d  ana answers inv/2 all P1 succeeded dated 1s ; P1 returned R1 of 80 dated 5d => not before 0 ms",
+    );
+}
+
+#[test]
+fn an_attempt_that_no_payment_has_ended_is_checked_after_the_next_payment() {
+    check_proven(&format!(
+        "{LOST}
+         4h  ana asks two of 80 looks 1h     => {LOOK_UP_TWO}
+         4h  ana answers two/1 none          => not before 0 ms
+         4h  ana asks two of 80 looks 1h     => look L.2.two up first
+         4h  ana answers two/2 none          => not before 0 ms
+         4h  ana asks two of 80 looks 1h     => L.2.two of 80 within 60000 ms, token 3
+         4h  ana finishes two/2 charged id P3 token 3 => paid by P3
+         6h  ana asks two of 80 looks 1h     => check L.2.two; paid by P3
+         6h  ana answers two/2 charged id P3 => paid by P3
+         6h  ana asks two of 80 looks 1h     => check L.1.two; paid by P3
+         6h  ana answers two/1 charged id P2 => needs a person: REVIEW
+             alarm: two P2: charged a second time"
+    ));
+}
+
+#[test]
+fn a_key_is_sent_again_only_to_its_provider() {
+    check_all(
+        "0s  ana asks inv of 80 keys 30d via card       => L.1.inv of 80 within 60000 ms, token 1
+         0s  ana finishes inv/1 unknown ended token 1   => not before 1000 ms
+         1h  ben asks inv of 80 keys 30d via bank       => unknown: L.1.inv of ana, look up in 2588040000 ms",
+    );
+    check_all(
+        "0s  ana asks inv of 80 keys 30d via card    => L.1.inv of 80 within 60000 ms, token 1
+         0s  ana finishes inv/1 unsent ended token 1 => not before 10000 ms
+         1h  ben asks inv of 80 keys 30d via bank    => L.2.inv of 80 within 60000 ms, token 2",
+    );
+}
+
+#[test]
+fn the_look_up_before_a_further_holder_hears_that_the_attempt_is_open() {
+    check_all(
+        "0s     ana asks inv of 80 keys 30d looks 1h => look L.1.inv up first
+         0s     ana answers inv/1 none               => not before 0 ms
+         0s     ana asks inv of 80 keys 30d looks 1h => L.1.inv of 80 within 60000 ms, token 1
+         0s     ana finishes inv/1 unknown token 1   => not before 1000 ms
+         2h     ana asks inv of 80 keys 30d looks 1h => look up; unknown: L.1.inv of ana, look up in 2581140000 ms
+         2h     ana answers inv/1 none               => not before 0 ms
+         3h     ana asks inv of 80 keys 30d looks 1h => look up; unknown: L.1.inv of ana, look up in 2577540000 ms
+         3h     ana answers inv/1 none               => not before 0 ms
+         3h     ana asks inv of 80 keys 30d looks 1h => L.1.inv of 80 within 60000 ms, token 2, continued",
+    );
+}
+
+#[test]
+fn an_attempt_of_release_8_takes_the_provider_of_the_first_look_up() {
+    check(&format!(
+        "from release 8 until 8
+         # with all look-ups
+         0s  ana asks two of 80 looks 1h              => L.1.two of 80 within 60000 ms, token 1
+         0s  ana finishes two/1 unknown ended token 1 => unknown: L.1.two of ana, look up in 3660000 ms
+         1s  op upgrades to 9                         => done
+         2h  ana asks two of 80 looks 1h via bank     => {LOOK_UP_TWO}
+         2h  ana answers two/1 charged id P1          => paid by P1
+         2h  proofs                                   => bank proven"
+    ));
+}
+
+#[test]
+fn a_payment_whose_amount_was_guessed_asks_when_its_success_has_another_one() {
+    for refund in [20, 29, 49] {
+        check_all(&format!(
+            "0s  ana asks inv of 29                        => L.1.inv of 29 within 60000 ms, token 1
+             0s  ana finishes inv/1 pending id P1 token 1  => pending: P1 of L.1.inv
+             1d  web tells inv P2 refunded F1 of {refund}  => pending: P1 of L.1.inv
+             1d  web tells inv P2 succeeded of 49          => pending: P1 of L.1.inv
+                 alarm: inv P2: charged under an attempt that was not open
+             1d  questions of inv                          => P2 OtherReportedSum
+             1d  case of inv                               => question"
+        ));
     }
 }

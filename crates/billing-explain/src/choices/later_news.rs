@@ -119,7 +119,10 @@ pub(super) fn unrecorded(state: &InvoiceFacts, news: &v1::UnrecordedNews) -> Vec
     if !news.other_invoice_id.is_empty() {
         return crossed(state, news).into_iter().chain([check]).collect();
     }
-    if !matches!(news.kind(), EntryKind::Dispute | EntryKind::Refund) {
+    if news.kind() == EntryKind::Payment && state.entries.len() < ENTRIES_MAX {
+        return vec![record_if_unrecorded(state), check];
+    }
+    if news.kind() == EntryKind::Unspecified {
         let reversals = state
             .money_back()
             .map(|entry| reverse_if_reversed(state, entry));
@@ -133,15 +136,18 @@ pub(super) fn unrecorded(state: &InvoiceFacts, news: &v1::UnrecordedNews) -> Vec
     choices
 }
 
+fn record_if_unrecorded(state: &InvoiceFacts) -> Choice {
+    let recorded = known_payments(state);
+    Choice::new(
+        Condition::PaymentUnrecorded { recorded },
+        Action::RecordTransfers { invoice: id(state) },
+    )
+}
+
 /// Returns the choices that put news with two invoices right on this one.
 fn crossed(state: &InvoiceFacts, news: &v1::UnrecordedNews) -> Vec<Choice> {
     let Some(payment) = state.payment_of_news(news) else {
-        let recorded = known_payments(state);
-        let record = Action::RecordTransfers { invoice: id(state) };
-        return vec![Choice::new(
-            Condition::PaymentUnrecorded { recorded },
-            record,
-        )];
+        return vec![record_if_unrecorded(state)];
     };
     let mut choices = Vec::new();
     if !payment.own {
@@ -169,11 +175,7 @@ fn record_money_back(state: &InvoiceFacts, news: &v1::UnrecordedNews) -> Vec<Cho
         Some(payment) => vec![payment],
         None => {
             // The news may name a payment that the ledger lacks, or has under another id.
-            let recorded = known_payments(state);
-            choices.push(Choice::new(
-                Condition::PaymentUnrecorded { recorded },
-                Action::RecordTransfers { invoice: id(state) },
-            ));
+            choices.push(record_if_unrecorded(state));
             state.receipts().collect()
         }
     };

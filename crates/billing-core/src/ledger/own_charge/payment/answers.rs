@@ -181,12 +181,12 @@ fn clear_unrecorded_news(
     id: &Reference,
 ) -> Result<(), Rejection> {
     let mut all = invoice.extension.unrecorded_news.iter().flatten();
-    if !all.any(|news| news.id() == Some(id)) {
+    if !all.any(|news| news.id() == id) {
         return Err(invalid("entry_id", "that of news which is not recorded"));
     }
     if open_unrecorded_news(invoice)
         .iter()
-        .any(|news| news.id() == Some(id))
+        .any(|news| news.id() == id)
     {
         let all = invoice
             .change()
@@ -194,7 +194,7 @@ fn clear_unrecorded_news(
             .unrecorded_news
             .iter_mut()
             .flatten();
-        for news in all.filter(|news| news.id() == Some(id)) {
+        for news in all.filter(|news| news.id() == id) {
             news.is_checked = true;
         }
         cx.audit_decision(
@@ -226,12 +226,8 @@ pub(super) fn note_unrecorded_news(
     if all.iter().any(is_same) {
         return;
     }
-    if let Some(id) = news.id() {
-        cx.audit_decision(
-            &invoice.id,
-            &format!("the news about {id} is not recorded: {why}"),
-        );
-    }
+    let words = format!("the news about {} is not recorded: {why}", news.id());
+    cx.audit_decision(&invoice.id, &words);
     let open = open_unrecorded_news(invoice);
     let all = invoice
         .change()

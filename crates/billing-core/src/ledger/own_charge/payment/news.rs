@@ -109,8 +109,8 @@ fn record_with_details(
     Ok(())
 }
 
-/// Records the news. If that is about money that has gone back, and the ledger cannot record it,
-/// lists the invoice instead: each repeat of the webhook would fail alike.
+/// Records the news. If the ledger cannot record money that has gone back, or a payment that a
+/// look-up has found, it lists the invoice instead: each repeat would fail alike.
 fn record_news(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
@@ -127,7 +127,14 @@ fn record_news(
         dated: day.or(news.at.map(TimeRange::at)),
         is_checked: false,
     };
-    if unrecorded.id().is_none() || !cx.has(Addition::LaterNews) {
+    let is_listed = match news.status {
+        PaymentStatus::Returned(_) | PaymentStatus::Refunded(_) | PaymentStatus::Reversed(_) => {
+            cx.has(Addition::LaterNews)
+        }
+        PaymentStatus::Succeeded { .. } | PaymentStatus::Pending { .. } => sighting.is_some(),
+        PaymentStatus::Failed(_) => false,
+    };
+    if !is_listed {
         return Err(why);
     }
     if rule!(UnrecordedNewsIsListed) {

@@ -5,7 +5,7 @@ use billing_account::Line;
 use billing_leases::Attempt;
 use billing_types::{
     AttemptNumber, ClusterTime, Detail, Found, IdempotencyKey, LostEntries, PaymentStatus,
-    Reference, Rejection, ReportNews, ReportPayment, WallTime, rule,
+    Reference, Rejection, ReportNews, ReportPayment, rule,
 };
 
 use crate::ledger::money::{dates_of_return, has_assumed_date};
@@ -26,6 +26,8 @@ pub(super) struct Search<'a> {
     pub is_check: bool,
     /// The highest attempt number that was used when the answer came.
     pub number_last: u32,
+    /// The answer, if it is a list.
+    pub all: &'a [Found],
 }
 
 /// What an answer shows of the asked key. A later variant outranks an earlier one.
@@ -190,12 +192,16 @@ fn source_of(
     let entry = entry_of(invoice, id);
     let is_recorded = invoice.has_charge(&entry);
     let is_awaited = invoice.is_pending(id) || is_unresolved(invoice, attempt);
+    let is_lost_money = loss_of(invoice, id).is_some();
     let look_up = Source::LookUp(search.asked_at);
     let is_news = match &found.status {
         PaymentStatus::Succeeded { .. } if !is_recorded => true,
-        PaymentStatus::Succeeded { .. } if found.at.is_some() && loss_of(invoice, id).is_some() => {
-            found.at > last_moved_at(invoice, &entry)
+        PaymentStatus::Succeeded { .. }
+            if is_lost_money && is_success_after_loss(invoice, search, found) =>
+        {
+            true
         }
+        PaymentStatus::Succeeded { .. } if is_lost_money && found.at.is_some() => false,
         PaymentStatus::Succeeded { .. } if is_awaited => search.is_current,
         PaymentStatus::Succeeded { .. } => found.at.is_some() && search.is_check,
 
@@ -227,14 +233,28 @@ fn source_of(
     is_news.then_some(look_up)
 }
 
-/// Returns the date of the entry's newest dated return, or else that of the entry itself. A success
-/// with a later date may be a second one.
-fn last_moved_at(invoice: &Invoice, entry: &Reference) -> Option<WallTime> {
+/// Whether the success of a returned or struck payment may be money that the ledger does not count.
+/// Where no date tells, it is so once, and a person's answer then holds.
+fn is_success_after_loss(invoice: &Invoice, search: &Search<'_>, found: &Found) -> bool {
+    let id = invoice.first_id_of(&found.payment);
+    let entry = entry_of(invoice, id);
+    let was_asked = invoice.tracked(id).is_some_and(|known| known.repeats > 0);
     let account = invoice.account();
+    if account.book.is_void(&entry) && !was_asked {
+        return true;
+    }
+    let is_return = |same: &&Found| matches!(same.status, PaymentStatus::Returned(_));
+    let shown: Vec<&Found> = statuses_of(found, search.all).filter(is_return).collect();
     let is_dated = |line: &&Line| line.is_dispute() && !has_assumed_date(invoice, &account, line);
-    let returns = account.book.returns_of(entry).filter(is_dated);
-    let returned_at = returns.filter_map(Line::at).max();
-    returned_at.or_else(|| account.book.line(entry)?.at())
+    let recorded = account.book.returns_of(&entry).filter(is_dated);
+    let dates = recorded
+        .map(Line::at)
+        .chain(shown.iter().map(|back| back.at));
+    match dates.max().flatten() {
+        Some(returned_at) => found.at > Some(returned_at),
+        None if shown.is_empty() && !was_asked => found.at.is_some(),
+        None => found.at > account.book.line(&entry).and_then(Line::at),
+    }
 }
 
 /// Whether this is a success that states the invoice's customer, its currency and the amount due.

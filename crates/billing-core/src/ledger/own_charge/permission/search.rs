@@ -1,10 +1,11 @@
 //! Takes the answer of a look-up: records what it has found, and then what it has not.
 
 use billing_leases::Attempt;
+use billing_types::limits::LOOK_UP_FRESH_MS;
 use billing_types::own_charge::BeginRefusal;
 use billing_types::{
-    AnswerSearch, AttemptNumber, Found, OwnPayment, PaymentStatus, Rejection, Reply, SearchAnswer,
-    WallTime, rule,
+    AnswerSearch, AttemptNumber, Found, OwnChargeState, OwnPayment, PaymentStatus, Rejection,
+    Reply, SearchAnswer, WallTime, rule,
 };
 
 use super::found::{Search, Shown, ranked, record_found};
@@ -13,6 +14,7 @@ use super::proof::{is_believed, is_check_due, note_checked, note_found};
 use super::tickets::{is_current, is_recent, search_of_attempt};
 use crate::ledger::attempt::{ReportedAttempt, check_key};
 use crate::ledger::money::derived_id;
+use crate::ledger::own_charge::invoice::versions::reply_with;
 use crate::ledger::own_charge::payment::outcome::{id_of, record_attempts_payment};
 use crate::ledger::own_charge::payment::tracked::{is_unresolved, succeeded};
 use crate::ledger::own_charge::state::{check_is_own, own_reply};
@@ -39,6 +41,10 @@ pub(crate) fn answer_search(
         is_check: is_of_provider
             && attempt.is_some_and(|attempt| is_check_due(cx, invoice, attempt, asked_at)),
         number_last: invoice.slot.number_last(),
+        all: match &answer.answer {
+            SearchAnswer::All(all) => all,
+            _ => &[],
+        },
     };
 
     let shown = record_all(cx, invoice, &search, &answer.answer)?;
@@ -56,8 +62,14 @@ pub(crate) fn answer_search(
         Shown::Payment => note_arrived(invoice, number),
         Shown::NoPayment | Shown::Unclear => {}
     }
-    end_wait_for_answer(invoice);
-    Ok(own_reply(cx, invoice))
+    let is_awaited = end_wait_for_answer(invoice);
+    let reply = own_reply(cx, invoice);
+    if is_awaited && (shown == Shown::Unclear || !is_recent(cx, ticket)) {
+        // The same look-up would be of no more use, so the caller must not repeat it at once.
+        let wait_ms = LOOK_UP_FRESH_MS;
+        return Ok(reply_with(invoice, OwnChargeState::NotBefore { wait_ms }));
+    }
+    Ok(reply)
 }
 
 /// Records each status of the answer.
@@ -184,11 +196,13 @@ fn record_absence(
 }
 
 /// Forgets an unanswered ticket, if the invoice now waits for something else. An answer that brings
-/// no progress leaves it, so that a person is told in the end.
-fn end_wait_for_answer(invoice: &mut InvoiceHandle) {
+/// no progress leaves it, so that a person is told in the end. Returns whether it is left.
+fn end_wait_for_answer(invoice: &mut InvoiceHandle) -> bool {
     let refused = invoice.extension.refused_begins.as_ref();
     let is_awaited = refused.is_some_and(|refused| refused.cause == BeginRefusal::LookUpUnanswered);
     if is_awaited && (invoice.phase != Phase::Ready || invoice.may_be_charged()) {
         invoice.change().extension.refused_begins = None;
+        return false;
     }
+    is_awaited
 }

@@ -14,6 +14,7 @@ use super::request::Begin;
 use super::unsent::kept_key;
 use crate::digest::{Tag, digest};
 use crate::ledger::attempt::own_key;
+use crate::ledger::own_charge::state::own_refusal;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// The `search` of a ticket whose state names the pending payment.
@@ -101,7 +102,9 @@ pub(super) fn look_up_before_permission(
     if invoice.extension.answered_ticket.is_some() {
         invoice.change().extension.answered_ticket = None;
     }
-    let state = OwnChargeState::NotBefore { wait_ms: 0 };
+    // The look-up must know that the attempt is open, although the caller could continue it.
+    let state = own_refusal(cx, invoice, begin.token(), false)
+        .unwrap_or(OwnChargeState::NotBefore { wait_ms: 0 });
     Ok(Some(ask(cx, invoice, number, search_of(begin), state)))
 }
 
