@@ -9,10 +9,10 @@ use billing_types::limits::{
 use billing_types::own_charge::{BeginRefusal, OwnDebt, RefusedBegins};
 use billing_types::own_payment::{CrossedNews, ReturnDates};
 use billing_types::{
-    Admission, BeginAtProvider, BeginOwnAttempt, BeginOwnCharge, Command, Currency, CustomerId,
-    DeclineCode, Detail, Evidence, FencingToken, FinishOwnCharge, HolderId, IdempotencyKey,
-    InFlightMs, InvoiceId, OutOfBounds, OwnCaller, OwnChargeState, OwnChargeView, OwnLease,
-    OwnOutcome, OwnPayment, OwnPending, OwnPermission, OwnRetry, OwnTimes, PaymentStatus,
+    Admission, AmountMinor, BeginOwn, BeginOwnAttempt, BeginOwnCharge, Command, Currency,
+    CustomerId, DeclineCode, Detail, Evidence, FencingToken, FinishOwnCharge, HolderId,
+    IdempotencyKey, InFlightMs, InvoiceId, OutOfBounds, OwnCaller, OwnChargeState, OwnChargeView,
+    OwnLease, OwnOutcome, OwnPayment, OwnPending, OwnPermission, OwnRetry, OwnTimes, PaymentStatus,
     ProviderId, Reference, RequestId, RetryInMs, TimeRange, TtlMs, UnrecordedNews, ValidForMs,
     fit_line, rule,
 };
@@ -40,19 +40,31 @@ pub fn begin_command(request: &v1::BeginRequest) -> Result<Command, OutOfBounds>
         return Err(OutOfBounds::new("in_flight_ms", bound));
     }
     let begin = BeginOwnCharge::try_from(request)?;
-    Ok(
-        if let Some(provider) = value_or_none(&request.provider, ProviderId::new)? {
-            Command::BeginAtProvider(Box::new(BeginAtProvider {
-                attempt: BeginOwnAttempt { begin, caller },
-                provider,
-                admission: Admission::Open,
-            }))
-        } else if caller == OwnCaller::default() {
-            Command::BeginOwnCharge(Box::new(begin))
-        } else {
-            Command::BeginOwnAttempt(Box::new(BeginOwnAttempt { begin, caller }))
-        },
-    )
+    Ok(Command::BeginOwn(Box::new(BeginOwn {
+        attempt: BeginOwnAttempt { begin, caller },
+        provider: value_or_none(&request.provider, ProviderId::new)?,
+        admission: Admission::Open,
+        is_at_most: request.at_most_minor.is_some(),
+    })))
+}
+
+/// Reads the total of an own invoice, which may be zero.
+pub(crate) fn total(total_minor: i64) -> Result<AmountMinor, OutOfBounds> {
+    if total_minor == 0 {
+        return Ok(AmountMinor::ZERO);
+    }
+    amount_from_wire(total_minor).map_err(|_| OutOfBounds::new("total_minor", "0..=1000000000000"))
+}
+
+/// Returns what the caller will charge, or at most.
+fn amount_of(request: &v1::BeginRequest, total: AmountMinor) -> Result<AmountMinor, OutOfBounds> {
+    match (request.amount_minor, request.at_most_minor) {
+        (None, None) => Ok(total),
+        (Some(amount), None) => amount_from_wire(amount),
+        (None, Some(..=0)) => Ok(AmountMinor::ZERO),
+        (None, Some(most)) => amount_from_wire(most).map_err(in_field("at_most_minor")),
+        (Some(_), Some(_)) => Err(OutOfBounds::new("at_most_minor", "unset with amount_minor")),
+    }
 }
 
 /// Returns the command of a Finish. `function_ended` proves nothing beside an unknown outcome,
@@ -74,7 +86,13 @@ pub fn finish_command(request: &v1::FinishRequest) -> Result<Command, OutOfBound
 impl TryFrom<&v1::BeginRequest> for BeginOwnCharge {
     type Error = OutOfBounds;
     fn try_from(request: &v1::BeginRequest) -> Result<Self, OutOfBounds> {
-        let total = amount_from_wire(request.total_minor).map_err(in_field("total_minor"))?;
+        if request.total_minor == 0 && !request.zero_total {
+            return Err(OutOfBounds::new(
+                "total_minor",
+                "above 0, or else set zero_total",
+            ));
+        }
+        let total = total(request.total_minor)?;
         let lease = if request.token == 0 {
             let ttl = (request.ttl_ms != 0).then(|| TtlMs::new(request.ttl_ms));
             OwnLease::New {
@@ -89,11 +107,7 @@ impl TryFrom<&v1::BeginRequest> for BeginOwnCharge {
             customer: CustomerId::new(&request.customer_id)?,
             total,
             currency: Currency::new(&request.currency)?,
-            amount: request
-                .amount_minor
-                .map(amount_from_wire)
-                .transpose()?
-                .unwrap_or(total),
+            amount: amount_of(request, total)?,
             request: RequestId::from_slice(&request.request_id)?,
             is_repeat: request.repeat,
             lease,
@@ -227,7 +241,7 @@ pub(crate) fn decline_code(text: &str) -> Result<DeclineCode, OutOfBounds> {
 fn decline(declined: &Declined) -> Result<OwnOutcome, OutOfBounds> {
     let retry = match declined.retry_in_ms {
         _ if declined.never => OwnRetry::Never,
-        0 => OwnRetry::BackOff,
+        0 => OwnRetry::Schedule,
         ms => OwnRetry::After(RetryInMs::nearest(ms)),
     };
     let code = decline_code(&declined.code)?;
@@ -608,7 +622,7 @@ mod tests {
     #[test]
     fn a_decline_without_details_gets_the_back_off() {
         let code = DeclineCode::new("declined").unwrap();
-        let retry = OwnRetry::BackOff;
+        let retry = OwnRetry::Schedule;
         assert_eq!(
             outcome_of(Some(Outcome::Declined(Declined::default()))),
             OwnOutcome::Declined { code, retry }

@@ -2,14 +2,17 @@
 
 use billing_types::limits::EVIDENCE_BYTES_MAX;
 use billing_types::{
-    ChangeOwnInvoice, Command, Currency, Evidence, InvoiceId, OutOfBounds, OwnChange,
-    OwnChargeState, OwnEntry, OwnInvoiceView, OwnSum, fit_line,
+    ChangeOwnInvoice, Command, Currency, CustomerId, Evidence, InvoiceId, OutOfBounds, OwnChange,
+    OwnChargeState, OwnDebt, OwnEntry, OwnInvoiceView, OwnSubmission, OwnSum, ProviderId, WallTime,
+    fit_line,
 };
 
-use crate::convert::{amount_from_wire, amount_to_wire, text_or_empty};
-use crate::own_charge::id;
+use crate::convert::{amount_from_wire, amount_to_wire, text_or_empty, value_or_none};
+use crate::own_charge::{id, total};
 use crate::own_payment::wall_time;
 use crate::v1;
+
+const DUE_AT_MAX: WallTime = WallTime(4_102_444_800_000);
 
 fn command(invoice_id: &str, change: OwnChange) -> Result<Command, OutOfBounds> {
     let invoice = InvoiceId::new(invoice_id)?;
@@ -32,6 +35,32 @@ fn entry(
     })
 }
 
+impl TryFrom<v1::SubmitOwnInvoiceRequest> for Command {
+    type Error = OutOfBounds;
+    fn try_from(request: v1::SubmitOwnInvoiceRequest) -> Result<Self, OutOfBounds> {
+        let missing = || OutOfBounds::new("total_minor", "set");
+        let due_at = request.due_at_unix_ms;
+        let due_at = (due_at != 0).then(|| wall_time(due_at, "due_at_unix_ms"));
+        let due_at = due_at.transpose()?;
+        // A time in microseconds would put the charge off for good, and nothing would be listed.
+        if due_at > Some(DUE_AT_MAX) {
+            let bound = "a Unix time in milliseconds, before the year 2100";
+            return Err(OutOfBounds::new("due_at_unix_ms", bound));
+        }
+        let submission = OwnSubmission {
+            debt: OwnDebt {
+                customer: CustomerId::new(&request.customer_id)?,
+                total: total(request.total_minor.ok_or_else(missing)?)?,
+                currency: Currency::new(&request.currency)?,
+            },
+            version: request.version,
+            due_at,
+            provider: value_or_none(&request.provider, ProviderId::new)?,
+        };
+        command(&request.invoice_id, OwnChange::Submit(Box::new(submission)))
+    }
+}
+
 impl TryFrom<v1::CancelOwnInvoiceRequest> for Command {
     type Error = OutOfBounds;
     fn try_from(request: v1::CancelOwnInvoiceRequest) -> Result<Self, OutOfBounds> {
@@ -44,7 +73,11 @@ impl TryFrom<v1::RetryOwnInvoiceRequest> for Command {
     type Error = OutOfBounds;
     fn try_from(request: v1::RetryOwnInvoiceRequest) -> Result<Self, OutOfBounds> {
         let id = id(&request.retry_id, "retry_id")?;
-        command(&request.invoice_id, OwnChange::Retry { id })
+        let change = match request.amount_minor.map(amount_from_wire).transpose()? {
+            Some(amount) => OwnChange::ChargeRise { id, amount },
+            None => OwnChange::Retry { id },
+        };
+        command(&request.invoice_id, change)
     }
 }
 

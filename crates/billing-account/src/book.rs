@@ -721,6 +721,11 @@ impl Book {
         self.statements.last().map(|statement| statement.amount)
     }
 
+    /// Whether a total of zero was stated, which needs no money to be paid.
+    pub fn has_been_free(&self) -> bool {
+        self.statements.iter().any(|total| total.amount == 0)
+    }
+
     /// Whether the entry is in the invoice's currency. If not, it pays nothing.
     pub fn has_currency(&self, line: &Line) -> bool {
         line.posting.currency.is_none() || line.posting.currency == self.currency

@@ -57,6 +57,7 @@ pub(crate) fn sums(book: &Book, returned: &Returned) -> Sums {
     let has_money = covered > 0
         || book.lines.iter().any(|line| is_foreign_money(book, line))
         || (open > 0 && book.refunds().any(|line| has_emptied(book, line)));
+    let is_free = book.has_been_free() && book.cancellation.is_none();
     Sums {
         balance,
         whole: at_least_zero(whole),
@@ -64,7 +65,7 @@ pub(crate) fn sums(book: &Book, returned: &Returned) -> Sums {
         shortfall,
         row: None,
         own: Some(own),
-        is_own_paid: has_money
+        is_own_paid: (has_money || is_free)
             && payment.is_some_and(|paid| paid.is_in_full || book.cancellation.is_none()),
     }
 }
@@ -185,7 +186,7 @@ fn after_change(given_up: i64, change: i64) -> i64 {
 }
 
 /// Returns the money that pays the invoice after the fact at `position`.
-fn covered_at(book: &Book, returned: &Returned, position: usize) -> i64 {
+pub(crate) fn covered_at(book: &Book, returned: &Returned, position: usize) -> i64 {
     let effect = |line: &Line| match line.kind() {
         EntryKind::Payment | EntryKind::Transfer => {
             line.amount.saturating_sub(line.moved).cast_signed()

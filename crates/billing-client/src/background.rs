@@ -30,6 +30,15 @@ impl Background {
         });
     }
 
+    pub async fn until_none_runs(&self) {
+        // `wait_for` fails only without a sender, and `self` has it.
+        let _ = self
+            .0
+            .subscribe()
+            .wait_for(|count| count.running == 0)
+            .await;
+    }
+
     /// Waits until no task runs, for `limit` at most. False: one still runs, or any task so far has
     /// given up.
     pub async fn finished(&self, clock: &dyn Clock, limit: Duration) -> bool {

@@ -73,6 +73,8 @@ pub(crate) struct TimeLimits {
     /// The call is for an own charge, and has a place in its lane. An attempt stays open after
     /// `attempt`, and the next one is a copy: see `copies.rs`.
     pub is_own_charge: bool,
+    /// A client without a ledger searches for it first: see `find_ledger.rs`.
+    pub needs_ledger: bool,
     /// When a node is full, the client's deadline counts from the cluster's last answer, as it did
     /// while the call waited for its place.
     pub waits_for_room: bool,
@@ -179,6 +181,7 @@ impl Client {
             attempt: self.inner.attempt,
             hurries: false,
             is_own_charge: false,
+            needs_ledger: false,
             waits_for_room: false,
         }
     }
@@ -405,7 +408,7 @@ impl Client {
         let mut copied = None;
         let copies = &self.inner.copies;
         loop {
-            if nodes.ledger.covers(limits.is_own_charge) && !nodes.ledger.is_settled() {
+            if nodes.ledger.covers(limits.needs_ledger) && !nodes.ledger.is_settled() {
                 // In a box: only the first calls of a client get here.
                 let search = Box::pin(self.wait_for_ledger(&mut votes, limits, begun_at));
                 if let Err(status) = search.await {
@@ -580,7 +583,7 @@ impl Client {
         } = attempt.await;
         if matches!(result, Ok(_) | Err(Failure::Rejected(_))) {
             let ledger = &self.inner.nodes.ledger;
-            if ledger.covers(limits.is_own_charge) {
+            if ledger.covers(limits.needs_ledger) {
                 ledger.end_search();
             }
             if limits.is_own_charge {

@@ -15,6 +15,7 @@ use crate::{
     nodes::{ConnectionOptions, Nodes},
     release::ReleaseCheck,
     same_ledger::LedgerName,
+    sends::Sends,
 };
 
 /// How wrong this machine's or a node's clock may run: 1 %, far more than any healthy quartz.
@@ -33,6 +34,8 @@ const CONNECT_DEFAULT: Duration = Duration::from_secs(1);
 /// Connections to each node. One carries the load of a process; more are for measurements, and for
 /// large responses that hold up small ones.
 const CONNECTIONS_MAX: usize = 64;
+/// A crash or the start of an outage leaves at most this many of a client's attempts unknown.
+const MAX_SENDS_DEFAULT: usize = 64;
 
 /// A handle on a cluster. Cheap to clone; clones share their connections.
 #[derive(Clone, Debug)]
@@ -57,6 +60,7 @@ pub(crate) struct Inner {
     pub release: ReleaseCheck,
     pub lanes: Lanes,
     pub copies: Copies,
+    pub sends: Sends,
     /// For the own charges that name none. May be empty.
     pub provider: String,
 }
@@ -101,6 +105,7 @@ pub struct ClientBuilder {
     ledger: LedgerName,
     one_ledger: bool,
     provider: String,
+    max_sends: usize,
     credentials: Credentials,
     env: Env,
     drift: f64,
@@ -118,6 +123,7 @@ impl Default for ClientBuilder {
             ledger: LedgerName::default(),
             one_ledger: false,
             provider: String::new(),
+            max_sends: MAX_SENDS_DEFAULT,
             credentials: Credentials::default(),
             env: Env::real(),
             drift: DRIFT_DEFAULT,
@@ -155,10 +161,22 @@ impl ClientBuilder {
         self
     }
 
-    /// Names the payment provider of each own charge that has no [`crate::OwnCharge::provider`].
+    /// Names the payment provider of each own charge, submission and run that names none.
     #[must_use]
     pub fn provider(mut self, name: &str) -> Self {
         name.clone_into(&mut self.provider);
+        self
+    }
+
+    /// How many calls of [`Client::charge_once`] may ask for a permission, send or look up at once;
+    /// default 64, and 0 counts as 1. Further callers wait in order before they ask, which uses up
+    /// neither their [`Self::deadline`] nor a send window.
+    ///
+    /// A charge that `send` or a look-up awaits in its own task does not wait. A waiting call fails,
+    /// unsent, if no other one has got its turn for ten minutes.
+    #[must_use]
+    pub fn max_sends(mut self, max_sends: usize) -> Self {
+        self.max_sends = max_sends;
         self
     }
 
@@ -314,6 +332,7 @@ impl ClientBuilder {
             release: ReleaseCheck::default(),
             lanes: Lanes::default(),
             copies: Copies::default(),
+            sends: Sends::new(self.max_sends),
             provider: self.provider,
         };
         Ok(Client {

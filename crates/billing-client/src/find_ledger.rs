@@ -8,12 +8,12 @@ use std::{
 };
 
 use billing_env::within;
-use billing_proto::status::{LEDGER, not_applied};
-use billing_proto::v1;
-use futures::{StreamExt, stream::FuturesUnordered};
+use billing_proto::status::{LEDGER, not_applied, other_ledger, unmet_condition};
+use billing_proto::{Failure, v1};
+use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use tonic::Status;
 
-use crate::{access::denies, client::Client, same_cluster::Target, unary};
+use crate::{access::denies, client::Client, same_cluster::Target, same_ledger::LedgerName, unary};
 
 /// How long a silent endpoint has to say that it is of another ledger. A short call waits for half
 /// of its time.
@@ -123,6 +123,28 @@ impl Client {
         }
     }
 
+    /// Returns a failure if most endpoints name another ledger than the client's, and none names the
+    /// client's. One stray endpoint proves nothing while the right cluster is down.
+    pub(crate) async fn other_ledger(&self) -> Option<Failure> {
+        let wanted = self.inner.nodes.ledger.name()?;
+        let clock = &*self.inner.env.clock;
+        let endpoints = self.endpoints();
+        let asked: Vec<_> = endpoints
+            .iter()
+            .map(|endpoint| within(clock, self.inner.attempt, self.vote_of(endpoint)))
+            .collect();
+        let mut others = Vec::new();
+        for vote in join_all(asked).await {
+            match vote {
+                Some(Vote::Named(name)) if name == wanted => return None,
+                Some(Vote::Named(name)) => others.push(name),
+                Some(Vote::Unnamed | Vote::Denied(_)) | None => {}
+            }
+        }
+        (others.len() > endpoints.len() / 2)
+            .then(|| Failure::NotApplied(unmet_condition(other_ledger(&others[0], wanted))))
+    }
+
     /// Never completes while the endpoint is silent. Each response names the ledger. GetIdentity
     /// needs no role and no leader, and an overloaded node serves it.
     async fn vote_of(&self, endpoint: &str) -> Vote {
@@ -130,6 +152,8 @@ impl Client {
         let mut channel = self.inner.nodes.at(endpoint);
         // The client must not take a stray node's folder for that of its cluster.
         channel.target = Target::UncheckedMember;
+        // A node of any ledger may answer.
+        channel.ledger = LedgerName::default();
         loop {
             let asked_at = clock.monotonic();
             let response = unary::call(channel.clone(), &v1::GetIdentityRequest {}).await;

@@ -124,6 +124,7 @@ async fn keep_alive(state: Arc<SessionState>, opened_at: BootTime) {
             attempt: state.ttl / ATTEMPTS_PER_TTL,
             hurries: true,
             is_own_charge: false,
+            needs_ledger: false,
             waits_for_room: false,
         };
         let renewed = tokio::select! {

@@ -1,28 +1,25 @@
 //! The Rust client of billingd, a cluster that makes sure an invoice is charged once.
 //!
 //! ```no_run
-//! use billing_client::{ChargeOutcome, Client, OwnCharge};
+//! use billing_client::{ChargeOutcome, Client, OwnCharge, OwnSubmission, RunOptions};
 //!
 //! # async fn pay(_: i64, _: &str) -> std::io::Result<String> { Ok(String::new()) }
 //! # async fn charge() -> Result<(), Box<dyn std::error::Error>> {
-//! let client = Client::connect(["127.0.0.1:7101"]).await?;
-//! let invoice = OwnCharge::new("inv-7", 4900, "EUR", "cus_42").provider("acme");
-//! loop {
+//! let client = &Client::builder().endpoints(["127.0.0.1:7101"]).provider("acme").build()?;
+//! client.submit_own_invoice(OwnSubmission::new("inv-7", 4900, "EUR", "cus_42")).await?;
+//! let collect = |id: String| async move {
+//!     let invoice = OwnCharge::new(&id, 4900, "EUR", "cus_42"); // From your database, each time.
 //!     let call = client.charge_once(&invoice, "worker-1", |permission| async move {
 //!         // Your one request to the provider. An error means that the outcome is unknown.
 //!         let payment_id = pay(permission.amount_minor(), permission.key()).await?;
 //!         Ok(ChargeOutcome::charged(&payment_id))
 //!     });
-//!     let wait = match call.await {
-//!         Ok(result) => result.call_again_in(), // None: the invoice is paid or cancelled.
-//!         Err(error) => {
-//!             eprintln!("{error}"); // It is safe to call again after any error.
-//!             Some(std::time::Duration::from_secs(60))
-//!         }
-//!     };
-//!     let Some(wait) = wait else { break };
-//!     tokio::time::sleep(wait).await;
-//! }
+//!     if call.await?.is_paid() {
+//!         println!("{id} is paid");
+//!     }
+//!     Ok(())
+//! };
+//! client.run(collect, RunOptions::default()).await?; // In every instance, until `client.stop()`.
 //! # Ok(())
 //! # }
 //! ```
@@ -110,6 +107,7 @@ mod rest;
 mod rows;
 mod same_cluster;
 mod same_ledger;
+mod sends;
 mod seqs;
 mod session;
 mod streams;
@@ -132,8 +130,8 @@ pub use events::EventsError;
 pub use guard::{AcquireOptions, LeaseGuard};
 pub use invoices::Submitted;
 pub use own_charge::{
-    ChargeError, ChargeOutcome, ChargeResult, Found, LookUp, LookUpOutcome, OwnCharge, OwnEntry,
-    PaymentFailure, PaymentNews, PaymentStatus, Permission,
+    ChargeError, ChargeOutcome, ChargeResult, DueOptions, Found, LookUp, LookUpOutcome, OwnCharge,
+    OwnEntry, OwnSubmission, PaymentFailure, PaymentNews, PaymentStatus, Permission, RunOptions,
 };
 pub use release::RELEASE_MIN;
 pub use session::{Claimed, ClaimedInvoice, Session, SessionOptions, WorkerSession};

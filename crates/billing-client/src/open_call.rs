@@ -29,6 +29,7 @@ impl Client {
         let mut limits = TimeLimits {
             call: limit,
             is_own_charge: true,
+            needs_ledger: true,
             ..self.time_limits()
         };
         let place = match places.try_acquire() {

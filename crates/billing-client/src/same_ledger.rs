@@ -66,6 +66,11 @@ impl LedgerName {
         self.name.get().is_some() || self.is_search_over.load(Ordering::Relaxed)
     }
 
+    /// The name that the client has been given or has found.
+    pub fn name(&self) -> Option<&str> {
+        self.name.get()?.to_str().ok()
+    }
+
     /// Keeps this name, unless the client has one.
     pub fn choose(&self, name: &str) {
         self.name.get_or_init(|| header(name));

@@ -3,6 +3,8 @@
 //! uses no randomness, so the same log gives the same state on every replica, byte for byte. See
 //! docs/internals/ledger.md.
 
+pub mod due_call;
+pub mod due_queue;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod key_set;

@@ -25,6 +25,9 @@ pub struct Applied {
     pub archived: Vec<ArchivedInvoice>,
     /// Audit records that left the memory. The node stores them.
     pub archived_audit: Vec<ArchivedAudit>,
+    /// The own invoices that have changed, some of them several times.
+    #[serde(skip)]
+    pub changed_own: Vec<InvoiceId>,
 }
 
 /// The ledger has accepted a command that it should have refused. That is a bug in this crate. The

@@ -188,10 +188,9 @@ impl Charging {
                 .filter_map(|health| {
                     let since = show(health.withheld_since.as_ref()?);
                     Some(format!(
-                        "permissions are withheld {} since {since}, after {} unknown outcomes in a \
-                         row",
+                        "permissions are withheld {} since {since}, after {} unknown outcomes",
                         place(&health.provider),
-                        health.unknown_in_a_row
+                        health.recent_unknown
                     ))
                 })
                 .collect(),

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use billing_core::due_queue::DueQueue;
 use billing_core::providers::Providers;
 use billing_core::{ClusterTime, Ledger};
 use parking_lot::Mutex;
@@ -12,7 +13,7 @@ use tokio::sync::{Notify, watch};
 
 use super::clock::LeaderClock;
 use super::fail_stop::{EndReason, FailStop};
-use super::types::{LogId, Membership};
+use super::types::{LeaderId, LogId, Membership};
 use super::waiters::Waiters;
 
 /// The state hash is published at every multiple of this index: the node shows it in its status,
@@ -150,6 +151,16 @@ fn keep(hashes: &mut VecDeque<StateHash>, hash: StateHash, at_most: usize) {
     }
 }
 
+/// The queue of due invoices of one leadership.
+pub struct LeadersQueue {
+    pub queue: DueQueue,
+    pub leadership: LeaderId,
+    /// How far the wall clock was ahead of the cluster time when the queue began.
+    pub wall_ahead_ms: i64,
+    /// It has all invoices from before it began.
+    pub is_filled: bool,
+}
+
 /// This node's copy of the replicated state.
 pub struct Replica {
     /// A lock of the standard library, because its poisoning reveals a panic during an apply.
@@ -161,6 +172,8 @@ pub struct Replica {
     pub payments_to_check: Notify,
     /// Not replicated. Lock it after the state.
     pub providers: Mutex<Providers>,
+    /// Set on a leader once a client has asked for due invoices. Lock it after the providers.
+    pub due: Mutex<Option<LeadersQueue>>,
     fail_stop: FailStop,
 }
 
@@ -173,6 +186,7 @@ impl Replica {
             clock,
             payments_to_check: Notify::new(),
             providers: Mutex::default(),
+            due: Mutex::default(),
             fail_stop,
         }
     }

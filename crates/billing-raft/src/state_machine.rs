@@ -171,8 +171,14 @@ impl StateMachine {
             is_own,
         };
         let mut providers = self.replica.providers.lock();
-        for ((_, command), result) in batch.commands.iter().zip(&applied.results) {
-            providers.observe(command, result, entry);
+        providers.observe(ledger, &batch.commands, applied, entry);
+    }
+
+    fn observe_due(&self, ledger: &Ledger, batch: &Batch, applied: &Applied, log_id: LogId) {
+        let mut due = self.replica.due.lock();
+        due.take_if(|due| due.leadership != log_id.leader_id);
+        if let Some(due) = &mut *due {
+            due.queue.observe(ledger, &batch.commands, applied);
         }
     }
 
@@ -223,6 +229,7 @@ impl StateMachine {
                             expiries::count(&state.ledger, &applied.archived_audit, audit_before);
                     }
                     self.observe_providers(&state.ledger, batch, &applied, is_own);
+                    self.observe_due(&state.ledger, batch, &applied, log_id);
                     answers = applied.answers;
                     self.archivist.follow_release(&state.ledger);
                     self.archivist
@@ -342,6 +349,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.replica.clock.discard();
         self.replica.waiters.skipped();
         self.replica.providers.lock().forget_outcomes();
+        self.replica.due.lock().take();
         self.replica
             .publish_applied(meta.last_log_id.map(|last| last.index));
         Ok(())

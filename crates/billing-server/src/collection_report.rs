@@ -58,7 +58,7 @@ pub(crate) fn add_own_charges(report: &mut v1::GetCollectionReportResponse, node
         report.providers.push(v1::ProviderHealth {
             provider: wire_name(provider.name.as_ref()),
             withheld_since: health.withheld_since.map(timestamp),
-            unknown_in_a_row: health.unknown_in_a_row,
+            recent_unknown: health.recent_unknown as u64,
             recent_charges: health.recent_charges as u64,
             recent_failures: health.recent_failures as u64,
             is_failing: health.is_failing(),

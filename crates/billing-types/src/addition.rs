@@ -1,8 +1,8 @@
 //! Names the places at which a rule of the ledger asks for the release in use.
 
 use crate::release::{
-    BALANCES, DEBTS, EVENTS, FAILED_IDS, JOURNAL, LATER_NEWS, NEXT_CALLS, ONE_SUM, OUTAGES,
-    OWN_PAYMENTS, PLAIN_SUM, PROVEN_LOOK_UPS, TOTALS, UNNAMED_PAYMENTS,
+    BALANCES, DEBTS, DUE_INVOICES, EVENTS, FAILED_IDS, JOURNAL, LATER_NEWS, NEXT_CALLS, ONE_SUM,
+    OUTAGES, OWN_PAYMENTS, PLAIN_SUM, PROVEN_LOOK_UPS, TOTALS, UNNAMED_PAYMENTS,
 };
 
 /// A step that a later release has added to a rule. The ledger skips it while it replays the log of an
@@ -27,6 +27,9 @@ pub enum Addition {
     DeclineWindows,
     /// A deferred invoice stays listed while it is held, or asks for its total.
     DeferredQuestions,
+    /// An own invoice stores its provider, is paid also if it is overpaid, and counts its failed
+    /// debits. The ledger knows which archived invoices may still need a check.
+    DueInvoices,
     /// Early news forgets its oldest failure before it refuses anything.
     EarlyFailuresYield,
     /// A return before the first Begin needs a person at once.
@@ -104,6 +107,7 @@ impl Addition {
             Self::ChangedDebtsWait | Self::DeferredQuestions => OWN_PAYMENTS,
             Self::LateReturns | Self::OwnPayments => OWN_PAYMENTS,
             Self::KeptPayments | Self::LateDeclines | Self::StoredOwners => DEBTS,
+            Self::DueInvoices => DUE_INVOICES,
             Self::Events => EVENTS,
             Self::FailedIds => FAILED_IDS,
             Self::LaterNews => LATER_NEWS,

@@ -39,10 +39,10 @@ pub use orders::{
     ReportRepeat, RequestAmount, RequestCharge, UNKNOWN_CUSTOMER,
 };
 pub use own_charge::{
-    Admission, BeginAtProvider, BeginOwnAttempt, BeginOwnCharge, FinishOwnCharge, OwnCaller,
-    OwnLease, OwnOutcome, OwnPayment, OwnPending, OwnRetry, OwnTimes,
+    Admission, BeginAtProvider, BeginOwn, BeginOwnAttempt, BeginOwnCharge, FinishOwnCharge,
+    OwnCaller, OwnLease, OwnOutcome, OwnPayment, OwnPending, OwnRetry, OwnTimes,
 };
-pub use own_invoice::{ChangeOwnInvoice, OwnChange, OwnEntry};
+pub use own_invoice::{ChangeOwnInvoice, OwnChange, OwnEntry, OwnSubmission};
 pub use own_payment::{
     AnswerLookUp, AnswerSearch, EntryAnswer, Found, GiveBack, LookUpAnswer, MoneyBack,
     NoteCrossedNews, PaymentFailure, PaymentStatus, QuestionPayment, RefundPurpose, ReportNews,
@@ -179,6 +179,7 @@ pub enum Command {
     ReportNews(Box<ReportNews>),
     NoteCrossedNews(Box<NoteCrossedNews>),
     AnswerSearch(Box<AnswerSearch>),
+    BeginOwn(Box<BeginOwn>),
 }
 
 /// The command of a form. The ledger refuses it if the invoice has another version than the form

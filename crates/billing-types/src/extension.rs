@@ -228,6 +228,12 @@ extension! {
         answered_ticket: Box<SearchTicket> = 68, since 9;
         /// The payments that were reported as pending in another currency than the invoice's.
         pending_currencies: Vec<(Reference, Currency)> = 69, since 9;
+        /// The provider for which the invoice is due. None inside: its application names none.
+        provider: Option<ProviderId> = 70, since 9;
+        /// The version with which its application has last stated the due date.
+        due_date_version: u64 = 71, since 9;
+        /// How many pending payments of own attempts have failed since the schedule began.
+        failed_debits: u32 = 72, since 9;
     }
 }
 
@@ -305,6 +311,8 @@ extension! {
         look_up_proofs: Vec<LookUpProof> = 21, since 9;
         /// Set until a person has answered about that invoice.
         lost_entries: Box<LostEntries> = 22, since 9;
+        /// The number of the first archived record of each recent day, the oldest first.
+        archive_days: Vec<(WallTime, u64)> = 23, since 9;
     }
 }
 

@@ -295,6 +295,13 @@ text_id!(
     "1..=160 bytes of text without control characters"
 );
 
+/// Lets an ordered set of ids be searched for a prefix.
+impl std::borrow::Borrow<str> for InvoiceId {
+    fn borrow(&self) -> &str {
+        self.as_str()
+    }
+}
+
 impl InvoiceId {
     /// Takes an id from a stored text. Like every stored value, it is not checked.
     #[doc(hidden)]
@@ -405,6 +412,12 @@ bounded!(
     AMOUNT_MINOR_MAX,
     "1..=1000000000000"
 );
+
+impl AmountMinor {
+    /// The total of an own invoice may be zero, unlike any amount that moves.
+    pub const ZERO: Self = Self(0);
+}
+
 bounded!(
     /// How many invoices one claim may lease.
     ClaimMax,

@@ -62,6 +62,8 @@ pub const OWN_SEND_WINDOW_MS: u64 = 60_000;
 pub const OWN_IN_FLIGHT_MS: u64 = 300_000;
 /// The wait after an attempt that was not sent.
 pub const OWN_NOT_SENT_WAIT_MS: u64 = 10_000;
+/// The wait after each decline of an own invoice, in days. An account seldom fills up sooner.
+pub const OWN_DECLINE_WAITS_DAYS: [u64; 7] = [1, 1, 2, 2, 2, 3, 3];
 /// The longest wait until an application's next call that the ledger advises.
 pub const CALL_AGAIN_MS_MAX: u64 = 3_600_000;
 /// The holders of one attempt whose provider honours keys. After that many, it needs a person.
@@ -254,8 +256,6 @@ const _: () = assert!(
 pub const APPLICATION_AWAITED_MS: u64 = 7 * DAY_MS;
 /// An invoice needs a person once its application's calls have been refused for this long.
 pub const BEGINS_REFUSED_MS: u64 = DAY_MS;
-/// An outage of a provider begins with this many unknown outcomes in a row.
-pub const OUTAGE_AFTER_UNKNOWN: u64 = 10;
 /// An invoice needs a person once a passing problem or one lease has held it up for this long.
 pub const STALLED_AFTER_MS: u64 = DAY_MS;
 /// Likewise for a running payment, also another program's, and for any series of reports that use

@@ -11,7 +11,7 @@ use crate::ids::{
     ProviderId, Reference, RequestId, WallTime,
 };
 use crate::journal::Doubt;
-use crate::limits::OUTAGE_AFTER_UNKNOWN;
+use crate::limits::ALL_PROVIDERS;
 use crate::look_up::SearchQuestion;
 pub use crate::look_up_ticket::LookUpTicket;
 use crate::own_payment::{CrossedNews, ReturnDates, UnrecordedNews};
@@ -167,6 +167,7 @@ pub enum OwnChargeState {
     },
     /// The provider has an outage. The caller may get a probe after the wait.
     Withheld {
+        /// [`ALL_PROVIDERS`] for a caller that names none.
         provider: ProviderId,
         wait_ms: u64,
     },
@@ -200,11 +201,17 @@ impl fmt::Display for OwnChargeState {
             ),
             Self::Cancelled => f.write_str("the invoice is cancelled"),
             Self::Paused(why) => why.fmt(f),
-            Self::Withheld { provider, wait_ms } => write!(
-                f,
-                "charges at {provider} are paused, because {OUTAGE_AFTER_UNKNOWN} or more in a row \
-                 have had an unknown outcome: call again in {wait_ms} ms, when one may probe it"
-            ),
+            Self::Withheld { provider, wait_ms } => {
+                let provider = match provider.as_str() {
+                    ALL_PROVIDERS => "your provider",
+                    name => name,
+                };
+                write!(
+                    f,
+                    "charges at {provider} are paused, because many have had an unknown outcome: \
+                     call again in {wait_ms} ms, when one may probe it"
+                )
+            }
             Self::OtherAmount { due } => write!(
                 f,
                 "{due} minor units are due: name that amount if your books agree, or else record \

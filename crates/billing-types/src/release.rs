@@ -113,6 +113,9 @@ pub const PLAIN_SUM: u32 = 9;
 /// The first release that asks for a look-up before each attempt, and demands its proof.
 pub const PROVEN_LOOK_UPS: u32 = 9;
 
+/// The first release in which an application submits its invoices, and asks which are due.
+pub const DUE_INVOICES: u32 = 9;
+
 /// The first release in which a Begin names its provider, and a refused one counts as a call.
 pub const OUTAGES: u32 = 8;
 

@@ -1,4 +1,4 @@
-//! Reads and changes an invoice that the application charges itself. The ledger has the rules.
+//! Submits, reads and changes an invoice that the application charges itself. The ledger has the rules.
 
 use std::time::SystemTime;
 
@@ -12,11 +12,51 @@ use crate::unary::Unary;
 
 crate::unary::unary! {
     OwnInvoiceService {
+        SubmitOwnInvoice(SubmitOwnInvoiceRequest) -> OwnInvoice,
         GetOwnInvoice(GetOwnInvoiceRequest) -> OwnInvoice,
         CancelOwnInvoice(CancelOwnInvoiceRequest) -> OwnInvoice,
         RetryOwnInvoice(RetryOwnInvoiceRequest) -> OwnInvoice,
         RecordOwnTransfer(RecordOwnTransferRequest) -> OwnInvoice,
         RecordOwnCreditNote(RecordOwnCreditNoteRequest) -> OwnInvoice,
+    }
+}
+
+/// An invoice for [`Client::submit_own_invoice`].
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct OwnSubmission(v1::SubmitOwnInvoiceRequest);
+
+impl OwnSubmission {
+    /// The arguments are those of [`crate::OwnCharge::new`].
+    pub fn new(invoice_id: &str, total_minor: i64, currency: &str, customer_id: &str) -> Self {
+        let request = v1::SubmitOwnInvoiceRequest {
+            invoice_id: invoice_id.to_owned(),
+            total_minor: Some(total_minor),
+            currency: currency.to_owned(),
+            customer_id: customer_id.to_owned(),
+            ..Default::default()
+        };
+        Self(request)
+    }
+
+    /// As [`crate::OwnCharge::version`]. A lower one changes nothing.
+    pub fn version(mut self, version: u64) -> Self {
+        self.0.version = Some(version);
+        self
+    }
+
+    /// Lets no attempt begin before this time. Only a higher version may name another one. Default:
+    /// the recorded time stays, or else the invoice is due at once.
+    pub fn due_at(mut self, due_at: SystemTime) -> Self {
+        self.0.due_at_unix_ms = unix_ms(due_at);
+        self
+    }
+
+    /// Names the provider for which the invoice becomes due. Default: the client's
+    /// [`crate::ClientBuilder::provider`].
+    pub fn provider(mut self, name: &str) -> Self {
+        name.clone_into(&mut self.0.provider);
+        self
     }
 }
 
@@ -50,6 +90,19 @@ impl OwnEntry {
 }
 
 impl Client {
+    /// States or corrects an invoice by the rules of [`Client::charge_once`], and charges nothing.
+    /// [`Client::run`] gets its id when it is due. Safe to repeat: a repeat lifts no wait.
+    pub async fn submit_own_invoice(
+        &self,
+        invoice: OwnSubmission,
+    ) -> Result<v1::OwnInvoice, Failure> {
+        let OwnSubmission(mut request) = invoice;
+        if request.provider.is_empty() {
+            request.provider.clone_from(&self.inner.provider);
+        }
+        self.invoice_after(request).await
+    }
+
     /// Reads an invoice that you charge yourself. Refused with `NotFound` if no call has named it yet.
     ///
     /// Its `to_refund_minor` stays until you report the refund, so billingd does not make a refund
@@ -89,6 +142,24 @@ impl Client {
         let request = v1::RetryOwnInvoiceRequest {
             invoice_id: invoice_id.to_owned(),
             retry_id: retry_id.to_owned(),
+            amount_minor: None,
+        };
+        self.invoice_after(request).await
+    }
+
+    /// Makes `amount_minor` due on a paid invoice, such as a late fee. Refused unless that is the
+    /// whole open sum, and only a higher total has caused it. `retry_id` is as in
+    /// [`Client::retry_own_invoice`].
+    pub async fn retry_own_invoice_with_amount(
+        &self,
+        invoice_id: &str,
+        retry_id: &str,
+        amount_minor: i64,
+    ) -> Result<v1::OwnInvoice, Failure> {
+        let request = v1::RetryOwnInvoiceRequest {
+            invoice_id: invoice_id.to_owned(),
+            retry_id: retry_id.to_owned(),
+            amount_minor: Some(amount_minor),
         };
         self.invoice_after(request).await
     }

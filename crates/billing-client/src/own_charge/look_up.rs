@@ -115,11 +115,17 @@ impl Client {
         Sent: Future<Output = Result<ChargeOutcome, Box<dyn Error + Send + Sync>>>,
         Looked: Future<Output = Result<LookUpOutcome, Box<dyn Error + Send + Sync>>>,
     {
+        let _running = self.inner.sends.count_as_running();
+        // The call keeps its place to the end, because a check can follow the report.
+        let _place = self.admit(charge).await?;
         let mut charge = charge.clone();
         charge.request.has_look_up = true;
         let mut look_ups = 0;
         let mut open_key = None;
         let answer = loop {
+            if self.is_stopped() {
+                return Err(ChargeError::Stopped);
+            }
             let answer = self.begin_own_charge(&charge, holder).await;
             let asked = match answer.map_err(ChargeError::NotBegun)? {
                 Answer::Refused(state) if awaits_look_up(&state) => state,
@@ -138,7 +144,7 @@ impl Client {
                 return Ok(ChargeResult::refused(state));
             }
         };
-        let mut result = self.send_if_permitted(&charge, answer, send).await?;
+        let mut result = self.send_if_permitted(&charge, answer, None, send).await?;
         if !result.state.look_up_ticket.is_empty() {
             result.state = self.check_payment(&charge, result.state, look_up).await;
         }
@@ -181,7 +187,8 @@ impl Client {
     where
         Looked: Future<Output = Result<LookUpOutcome, Box<dyn Error + Send + Sync>>>,
     {
-        let found = look_up(question).await;
+        let looking = async move { look_up(question).await };
+        let found = self.inner.sends.sharing_place(looking).await;
         let found = found.map_err(|error| ChargeError::LookUpFailed(error.to_string()))?;
         let request = v1::AnswerLookUpRequest {
             key: asked.key.clone(),

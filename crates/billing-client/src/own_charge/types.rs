@@ -33,11 +33,13 @@ pub struct OwnCharge {
 
 impl OwnCharge {
     /// `total_minor` is the whole invoice in the currency's minor unit, such as cents. The cluster
-    /// refuses another total, currency or customer than it has recorded for this id.
+    /// refuses another total, currency or customer than it has recorded for this id. An invoice
+    /// of 0 is paid at once.
     pub fn new(invoice_id: &str, total_minor: i64, currency: &str, customer_id: &str) -> Self {
         let request = v1::BeginRequest {
             invoice_id: invoice_id.to_owned(),
             total_minor,
+            zero_total: total_minor == 0,
             currency: currency.to_owned(),
             customer_id: customer_id.to_owned(),
             ..Default::default()
@@ -54,6 +56,14 @@ impl OwnCharge {
         self
     }
 
+    /// Limits the charge, in place of [`OwnCharge::amount_minor`]: the total, less the transfers and
+    /// credit notes that your own code has booked. It may be 0 or less. The permission is for the
+    /// amount due if that is no more, so charge [`Permission::amount_minor`].
+    pub fn at_most_minor(mut self, at_most_minor: i64) -> Self {
+        self.request.at_most_minor = Some(at_most_minor);
+        self
+    }
+
     /// Sets a number that you raise with each change of the invoice. A higher one corrects the total,
     /// and also the customer and the currency while no money is recorded. A lower one gets no
     /// permission. Default: other values than the recorded ones are an error.
@@ -62,9 +72,9 @@ impl OwnCharge {
         self
     }
 
-    /// Names the payment provider, in up to 64 characters without spaces. After ten unknown outcomes
-    /// in a row there, calls get `Paused` until a probe has got an answer. Default: the
-    /// client's [`crate::ClientBuilder::provider`]. Without a name, no outage is noticed.
+    /// Names the payment provider, in up to 64 characters without spaces. Once a fifth of the recent
+    /// outcomes there are unknown, calls get `Paused` until probes get answers. Default: the client's
+    /// [`crate::ClientBuilder::provider`]. All calls without a name count as one provider.
     pub fn provider(mut self, name: &str) -> Self {
         name.clone_into(&mut self.request.provider);
         self
@@ -239,7 +249,7 @@ pub enum ChargeOutcome {
     Declined {
         /// The provider's code, such as `insufficient_funds`.
         code: String,
-        /// The wait before the next attempt. None: a minute, doubled with each decline.
+        /// The wait before the next attempt. None: 1, 1, 2, 2, 2, 3 and 3 days.
         retry_in: Option<Duration>,
     },
     /// Like `Declined`, and no further attempt follows. The invoice needs a person.
@@ -347,9 +357,9 @@ impl ChargeOutcome {
     }
 
     /// The client has not started the function, so the next attempt need not wait.
-    pub(super) fn too_late() -> Self {
+    pub(super) fn not_started(detail: &str) -> Self {
         Self::NotSent {
-            detail: "the permission came too late".to_owned(),
+            detail: detail.to_owned(),
             retry_in: Some(Duration::from_millis(RETRY_IN_MS_MIN)),
         }
     }
@@ -459,7 +469,7 @@ pub struct PaymentFailure {
 
 impl PaymentFailure {
     /// `code` is the provider's, such as `insufficient_funds`. The next attempt may follow after a
-    /// day. If `send` returns the failure, it has the shorter wait of a decline.
+    /// day. If `send` returns the failure, it has the wait of a decline.
     pub fn new(code: &str) -> Self {
         Self {
             code: code.to_owned(),
@@ -513,14 +523,14 @@ pub struct ChargeResult {
 }
 
 impl ChargeResult {
-    /// Whether the invoice is paid, by this call or earlier.
+    /// Whether the invoice is paid or overpaid, by this call or earlier.
     #[must_use]
     pub fn is_paid(&self) -> bool {
         self.state.reason() == ChargeReason::Paid
     }
 
-    /// When to read your invoice and call again, at most in an hour. None: the invoice is paid or
-    /// cancelled.
+    /// When to read your invoice and call again, at most in an hour, unless you use [`Client::run`].
+    /// None: the invoice is paid or cancelled.
     #[must_use]
     pub fn call_again_in(&self) -> Option<Duration> {
         match (self.state.reason(), self.state.call_again_in_ms) {
@@ -566,4 +576,7 @@ pub enum ChargeError {
     /// The look-up has returned this error. Nothing was charged.
     #[error("the look-up has failed: {0}")]
     LookUpFailed(String),
+    /// The function has not run, because of [`Client::stop`].
+    #[error("nothing was charged: the client is stopped")]
+    Stopped,
 }

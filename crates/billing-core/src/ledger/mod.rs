@@ -98,6 +98,7 @@ struct ApplyWork {
     /// For `note_untold_changes`: the own invoices that the current command's rules have got. None:
     /// the command has made it an own invoice.
     before: BTreeMap<InvoiceId, Option<InvoiceBefore>>,
+    changed_own: Vec<InvoiceId>,
     archived: Vec<ArchivedInvoice>,
     /// Archived invoices that this log entry has put back into memory, with their record numbers.
     put_back: Vec<(InvoiceId, u64)>,
@@ -206,6 +207,7 @@ impl Ledger {
             results,
             archived: std::mem::take(&mut self.work.archived),
             archived_audit: std::mem::take(&mut self.cx.effects.archived_audit),
+            changed_own: std::mem::take(&mut self.work.changed_own),
             answers: self.cx.sessions.finish_entry(),
             alarms: std::mem::take(&mut self.cx.effects.alarms),
             failed_self_checks,

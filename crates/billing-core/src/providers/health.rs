@@ -6,7 +6,7 @@ use super::outage::Outage;
 use super::unanswered::OpenTickets;
 use crate::command::OwnOutcome;
 use crate::ids::WallTime;
-use crate::limits::{DAY_MS, OUTAGE_AFTER_UNKNOWN};
+use crate::limits::DAY_MS;
 use crate::own_charge::OwnChargeState;
 
 /// The outcomes that say whether most charges fail: the newest ones, for as long as a person may
@@ -14,6 +14,10 @@ use crate::own_charge::OwnChargeState;
 const RECENT_MAX: usize = 100;
 const RECENT_MS: u64 = DAY_MS;
 const RECENT_MIN: usize = 10;
+/// An outage begins once this many of the recent requests have an unknown outcome, and they are at
+/// least one in [`UNKNOWN_SHARE`].
+const UNKNOWN_MIN: usize = 10;
+const UNKNOWN_SHARE: usize = 5;
 /// An outage is shown for this long after its last refusal. Without callers, no probe can end it.
 const WITHHELD_SHOWN_MS: u64 = 3_600_000;
 
@@ -105,22 +109,22 @@ pub struct Counts {
 /// The state of one provider.
 #[derive(Debug, Default)]
 pub(super) struct Provider {
-    pub counts: Counts,
     pub called_at: WallTime,
     pub outage: Option<Outage>,
     pub open_tickets: OpenTickets,
-    unknown_in_a_row: u64,
+    /// The time of each recent request's end, and whether its outcome is unknown. The oldest first.
+    requests: VecDeque<(WallTime, bool)>,
     /// The time of each recent outcome, and whether it is a failure. The oldest first.
     recent: VecDeque<(WallTime, bool)>,
 }
 
 /// What people are shown of a provider.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Health {
     pub counts: Counts,
     /// The start of the outage, while callers are turned away.
     pub withheld_since: Option<WallTime>,
-    pub unknown_in_a_row: u64,
+    pub recent_unknown: usize,
     pub recent_charges: usize,
     pub recent_failures: usize,
 }
@@ -134,29 +138,31 @@ impl Health {
 }
 
 impl Provider {
-    /// Begins or ends an outage. Only a provider that `has_name` can have one.
-    pub fn follow_outcome(&mut self, outcome: Outcome, has_name: bool, wall: WallTime) {
-        match outcome {
-            Outcome::Charged | Outcome::Pending | Outcome::Declined => {
-                self.unknown_in_a_row = 0;
-                self.outage = None;
-            }
-            Outcome::NotSent => {}
-            Outcome::Unknown => {
-                self.unknown_in_a_row += 1;
-                if has_name && self.unknown_in_a_row >= OUTAGE_AFTER_UNKNOWN {
-                    self.outage.get_or_insert_with(|| Outage::new(wall));
-                }
+    /// Counts a request that has left, and begins an outage if too many outcomes are unknown.
+    pub fn add_request(&mut self, is_unknown: bool, wall: WallTime) {
+        while let Some((at, _)) = self.requests.front()
+            && (self.requests.len() == RECENT_MAX || at.ms_until(wall) >= RECENT_MS)
+        {
+            self.requests.pop_front();
+        }
+        self.requests.push_back((wall, is_unknown));
+        if is_unknown && self.outage.is_none() {
+            let unknown = self.recent_unknown();
+            if unknown >= UNKNOWN_MIN && unknown * UNKNOWN_SHARE >= self.requests.len() {
+                self.outage = Some(Outage::new(wall));
             }
         }
     }
 
-    /// Keeps only the counters.
-    pub fn forget_outcomes(&mut self) {
+    fn recent_unknown(&self) -> usize {
+        let requests = self.requests.iter();
+        requests.filter(|(_, is_unknown)| *is_unknown).count()
+    }
+
+    /// Forgets the outage's unknown outcomes too, so that one more does not begin the next.
+    pub fn end_outage(&mut self) {
         self.outage = None;
-        self.unknown_in_a_row = 0;
-        self.recent.clear();
-        self.open_tickets = OpenTickets::default();
+        self.requests.retain(|(_, is_unknown)| !is_unknown);
     }
 
     /// Most retries of a declined or a missing card fail again, so those failures say nothing.
@@ -174,9 +180,8 @@ impl Provider {
 
     pub fn health(&self, wall: WallTime) -> Health {
         let is_withholding = |outage: &&Outage| {
-            outage
-                .withheld_at
-                .is_some_and(|at| at.ms_until(wall) < WITHHELD_SHOWN_MS)
+            let is_recent = |at: WallTime| at.ms_until(wall) < WITHHELD_SHOWN_MS;
+            outage.answers == 0 && outage.withheld_at.is_some_and(is_recent)
         };
         let outage = self.outage.as_ref().filter(is_withholding);
         let recent = self
@@ -184,9 +189,9 @@ impl Provider {
             .iter()
             .filter(|(at, _)| at.ms_until(wall) < RECENT_MS);
         Health {
-            counts: self.counts.clone(),
+            counts: Counts::default(),
             withheld_since: outage.map(|outage| outage.since),
-            unknown_in_a_row: self.unknown_in_a_row,
+            recent_unknown: self.recent_unknown(),
             recent_charges: recent.clone().count(),
             recent_failures: recent.filter(|(_, has_failed)| *has_failed).count(),
         }

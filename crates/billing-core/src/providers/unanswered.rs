@@ -32,14 +32,12 @@ pub struct Unanswered {
 }
 
 impl OpenTickets {
-    /// Takes the refusal of a Begin.
-    pub fn note_refusal(&mut self, state: &OwnChargeState, wall: WallTime) {
-        let Some(question) = question_before_permission(state) else {
-            return;
-        };
+    /// Takes the refusal of a Begin, and returns the `search` of its ticket if that is new.
+    pub fn note_refusal(&mut self, state: &OwnChargeState, wall: WallTime) -> Option<u64> {
+        let question = question_before_permission(state)?;
         let invoice = &question.key.invoice;
         if self.tickets.iter().any(|open| open.invoice == *invoice) {
-            return;
+            return None;
         }
         self.tickets.truncate(TICKETS_MAX - 1);
         self.tickets.push(OpenTicket {
@@ -47,10 +45,11 @@ impl OpenTickets {
             search: question.ticket.search,
             since: wall,
         });
+        Some(question.ticket.search)
     }
 
-    /// Takes an answer of any provider's look-up. One of this provider shows that its look-up works,
-    /// unless it has come too late for a permission.
+    /// Takes an answer of this provider's look-up. That shows that it works, unless the answer has
+    /// come too late for a permission.
     pub fn note_answer(&mut self, answered: SearchTicket, now: ClusterTime) {
         if answered.ticket.asked_at.ms_until(now) <= LOOK_UP_FRESH_MS {
             self.tickets.retain(|open| open.search != answered.search);

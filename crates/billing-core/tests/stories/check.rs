@@ -9,6 +9,8 @@
 //! `ana starts inv-7 with token 1 for 60s => L.1.inv-7 ...` stands for three lines: inv-7 is
 //! submitted, ana acquires it for 60s and gets token 1, and ana begins an attempt.
 //!
+//! `=> REVIEW | from 9: PAID` expects another answer from release 9 on.
+//!
 //! What `clerk` does is an `Act`, as the web UI and `billingctl` send it: see `check/actions.rs`.
 //!
 //! A story is played under every release, unless its first line is `from release 3`, `until
@@ -22,6 +24,8 @@ mod actions;
 mod collection;
 #[path = "check/commands.rs"]
 mod commands;
+#[path = "check/due.rs"]
+mod due;
 #[path = "check/own_charge.rs"]
 mod own_charge;
 #[path = "check/own_invoice.rs"]
@@ -76,6 +80,7 @@ pub fn check_with(config: Config, story: &str) {
 #[derive(Clone)]
 pub struct Play {
     pub ledger: Ledger,
+    due: due_queue::DueQueue,
     /// Archive every settled invoice, and go through a snapshot after every log entry.
     stored: bool,
     /// The records that the ledger has moved out of memory, by number.
@@ -103,6 +108,7 @@ impl Play {
     pub fn new(config: Config, release: u32, stored: bool) -> Self {
         let mut play = Self {
             ledger: Ledger::new(config),
+            due: due_queue::DueQueue::default(),
             stored,
             archive: BTreeMap::new(),
             base_token: 0,
@@ -153,6 +159,7 @@ impl Play {
                 continue;
             }
             let line = line.split("  #").next().unwrap_or(line).trim();
+            let line = &self.for_release(line);
             if let Some(command) = line.strip_prefix("& ") {
                 self.add(command);
             } else if line.contains(" is told ") || line.starts_with("alarm: ") {
@@ -169,6 +176,17 @@ impl Play {
         self.flush();
         if let Err(broken) = self.ledger.check_invariants() {
             panic!("{broken}");
+        }
+    }
+
+    /// Chooses one answer of a line such as `... => REVIEW | from 9: PAID`.
+    fn for_release(&self, line: &str) -> String {
+        match line.split_once(" | from 9: ") {
+            Some((older, newer)) if self.ledger.release_in_use() >= 9 => {
+                format!("{} => {newer}", split(older).0)
+            }
+            Some((older, _)) => older.to_owned(),
+            None => line.to_owned(),
         }
     }
 
@@ -192,6 +210,7 @@ impl Play {
             ["questions", "of", id, ..] => {
                 assert_eq!(self.questions(id), split(command).1, "{command}");
             }
+            ["due", ..] => assert_eq!(self.due(&words), split(command).1, "{command}"),
             ["proofs", ..] => assert_eq!(self.proofs(), split(command).1, "{command}"),
             ["sum", "of", id, ..] => assert_eq!(self.sum(id), split(command).1, "{command}"),
             ["needs", "of", id, ..] => assert_eq!(self.needs(id), split(command).1, "{command}"),
@@ -287,16 +306,20 @@ impl Play {
         self.wall_jumped_ms += by_ms;
     }
 
-    fn apply(&mut self, at_ms: u64) -> Applied {
+    fn stamp(&self, at_ms: u64) -> Stamp {
         let wall = (WALL_START_MS + at_ms)
             .checked_add_signed(self.wall_ahead_ms)
             .unwrap();
-        let stamp = Stamp {
+        Stamp {
             base: self.base,
             elapsed_ms: at_ms - self.since_ms,
             wall: WallTime(wall),
             wall_jumped_ms: self.wall_jumped_ms,
-        };
+        }
+    }
+
+    fn apply(&mut self, at_ms: u64) -> Applied {
+        let stamp = self.stamp(at_ms);
         let batch = std::mem::take(&mut self.batch);
         let mut applied = self.apply_with_records(stamp, &batch);
         if !self.shows_look_ups {
@@ -332,6 +355,7 @@ impl Play {
     fn apply_entry(&mut self, stamp: Stamp, batch: &[(Actor, Command)]) -> Applied {
         let applied = self.ledger.apply(stamp, batch);
         assert_eq!(applied.failed_self_checks, [], "after {batch:?}");
+        self.due.observe(&self.ledger, batch, &applied);
         for archived in &applied.archived {
             self.archive
                 .insert(archived.number, archived.record.clone());

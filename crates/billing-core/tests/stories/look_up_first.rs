@@ -486,7 +486,7 @@ fn an_attempt_that_no_payment_has_ended_is_checked_after_the_next_payment() {
          6h  ana asks two of 80 looks 1h     => check L.2.two; paid by P3
          6h  ana answers two/2 charged id P3 => paid by P3
          6h  ana asks two of 80 looks 1h     => check L.1.two; paid by P3
-         6h  ana answers two/1 charged id P2 => needs a person: REVIEW
+         6h  ana answers two/1 charged id P2 => paid by P3
              alarm: two P2: charged a second time"
     ));
 }

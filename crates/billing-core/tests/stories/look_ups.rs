@@ -331,7 +331,7 @@ fn other_money_for_the_whole_debt_waits_for_the_look_up_of_a_kept_key() {
          0s  ana finishes six/1 unsent ended token 3  => not before 10000 ms
        5min  op records transfer T1 of 80 on inv      => IN_DOUBT
        5min  ben asks inv of 80 keys 1h looks 1s      => look up; unknown: L.1.inv of ana, look up in 0 ms
-       5min  ben answers inv/1 charged id P1          => needs a person: REVIEW
+       5min  ben answers inv/1 charged id P1          => needs a person: REVIEW | from 9: paid by T1
              alarm: inv P1: charged a second time
        5min  op records transfer T2 of 80 on two      => IN_DOUBT
        5min  ben asks two of 80 keys 1h looks 1s      => look up; unknown: L.1.two of ana, look up in 0 ms

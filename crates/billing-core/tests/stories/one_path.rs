@@ -220,7 +220,7 @@ fn a_payment_that_may_be_a_second_id_shows_no_sum_to_refund() {
         ("standing => REVIEW", "question, open -49, refund 49"),
     ] {
         check_paid(&format!(
-            "1d  web tells inv C1 succeeded of 49 => needs a person: REVIEW; total 49
+            "1d  web tells inv C1 succeeded of 49 => paid by P1; total 49
                  alarm: inv C1: charged a second time
              1d  sum of inv => question, open -49
              2d  op judges C1 on inv is {answer}
@@ -232,7 +232,7 @@ fn a_payment_that_may_be_a_second_id_shows_no_sum_to_refund() {
 #[test]
 fn the_refund_of_a_second_id_hides_no_unpaid_invoice() {
     check_paid(
-        "1d  web tells inv C1 succeeded of 49   => needs a person: REVIEW; total 49
+        "1d  web tells inv C1 succeeded of 49   => paid by P1; total 49
              alarm: inv C1: charged a second time
          2d  web tells inv C1 refunded F1 of 49 => needs a person: REVIEW; total 49
          3d  op judges C1 on inv is P1          => PAID
@@ -244,7 +244,7 @@ fn the_refund_of_a_second_id_hides_no_unpaid_invoice() {
 fn a_second_id_stops_no_other_invoice_of_the_customer() {
     check_paid(
         "1d  ben asks next of 49 => L.1.next of 49 within 60000 ms, token 2
-         1d  web tells inv C1 succeeded of 49 => needs a person: REVIEW; total 49
+         1d  web tells inv C1 succeeded of 49 => paid by P1; total 49
              alarm: inv C1: charged a second time
          1d  case of next => running",
     );

@@ -1,7 +1,11 @@
 //! An outage of a provider costs a handful of invoices. See docs/internals/outages.md.
 
-use billing_core::providers::{AppliedEntry, Health, PROVIDERS_MAX, Providers};
+use std::collections::BTreeSet;
+
+use billing_core::providers::{AppliedEntry, Health, LABELS_MAX, Providers};
 use billing_core::*;
+use rand::rngs::Xoshiro256PlusPlus;
+use rand::{RngExt, SeedableRng};
 
 const WALL_START_MS: u64 = 1_790_000_000_000;
 
@@ -90,8 +94,9 @@ impl Leader {
 
     fn send(&mut self, mut command: Command) -> Reply {
         let now = ClusterTime(self.now_ms);
-        if let Command::BeginAtProvider(named) = &mut command {
-            named.admission = self.providers.admit(&self.ledger, named, now);
+        if let Some(((provider, _), (begin, _))) = command.admission().zip(command.own_begin()) {
+            let admission = self.providers.admit(&self.ledger, provider, begin, now);
+            command = command.with_admission(admission);
         }
         let wall = self.wall();
         let stamp = Stamp {
@@ -101,11 +106,12 @@ impl Leader {
             wall_jumped_ms: 0,
         };
         let batch = [(Actor::new("app").unwrap(), command)];
-        let result = self.ledger.apply(stamp, &batch).results.remove(0);
+        let mut applied = self.ledger.apply(stamp, &batch);
         let is_own = true;
         let entry = AppliedEntry { now, wall, is_own };
-        self.providers.observe(&batch[0].1, &result, entry);
-        result.unwrap()
+        self.providers
+            .observe(&self.ledger, &batch, &applied, entry);
+        applied.results.remove(0).unwrap()
     }
 
     fn wait(&mut self, wait_ms: u64) {
@@ -113,7 +119,7 @@ impl Leader {
         self.send(Command::Tick);
     }
 
-    fn request(&mut self, invoice: &str, provider: &str) -> BeginAtProvider {
+    fn request(&mut self, invoice: &str, provider: &str) -> BeginOwn {
         self.requests += 1;
         let amount = AmountMinor::new(49).unwrap();
         let begin = BeginOwnCharge {
@@ -135,14 +141,15 @@ impl Leader {
             },
         };
         let caller = OwnCaller::default();
-        BeginAtProvider {
+        BeginOwn {
             attempt: BeginOwnAttempt { begin, caller },
-            provider: ProviderId::new(provider).unwrap(),
+            provider: ProviderId::new(provider).ok(),
             admission: Admission::Open,
+            is_at_most: false,
         }
     }
 
-    fn request_with_keys(&mut self, invoice: &str) -> BeginAtProvider {
+    fn request_with_keys(&mut self, invoice: &str) -> BeginOwn {
         let mut request = self.request(invoice, "psp");
         request.attempt.begin.times.keys_honoured = ValidForMs::new(86_400_000).ok();
         request
@@ -156,8 +163,8 @@ impl Leader {
         }
     }
 
-    fn ask(&mut self, request: BeginAtProvider) -> Answer {
-        self.answer(Command::BeginAtProvider(Box::new(request)))
+    fn ask(&mut self, request: BeginOwn) -> Answer {
+        self.answer(Command::BeginOwn(Box::new(request)))
     }
 
     fn begin(&mut self, invoice: &str) -> Answer {
@@ -182,6 +189,11 @@ impl Leader {
     fn charge(&mut self, invoice: &str, outcome: OwnOutcome) {
         let answer = self.begin(invoice);
         self.finish(&answer, outcome);
+    }
+
+    fn has_outage(&self, provider: &str) -> bool {
+        self.providers
+            .has_outage(ProviderId::new(provider).ok().as_ref())
     }
 
     fn health(&self) -> Health {
@@ -214,31 +226,132 @@ fn the_first_probe_comes_at_once_and_the_waits_double_up_to_four_minutes() {
 }
 
 #[test]
-fn an_answer_between_unknown_outcomes_starts_the_count_anew_and_a_repeated_report_counts_once() {
+fn an_outage_begins_when_a_fifth_of_the_outcomes_is_unknown_and_a_repeated_report_counts_once() {
     let mut leader = Leader::new();
-    for number in 0..30 {
+    for number in 0..300 {
         let answer = leader.begin(&format!("inv{number}"));
-        let outcome = if number % 10 == 9 {
-            charged()
-        } else {
+        let outcome = if number % 6 == 5 {
             unknown()
+        } else {
+            declined()
         };
         leader.finish(&answer, outcome.clone());
         leader.finish(&answer, outcome);
-        assert!(!leader.providers.has_outage());
+        assert!(!leader.has_outage("psp"));
     }
-    assert_eq!(leader.health().counts.outcomes.values().sum::<u64>(), 30);
+    assert_eq!(leader.health().counts.outcomes.values().sum::<u64>(), 300);
+    for number in 0..4 {
+        leader.charge(&format!("u{number}"), unknown());
+    }
+    assert!(leader.has_outage("psp"));
+}
+
+#[test]
+fn permissions_that_expire_count_as_unknown() {
+    let mut leader = Leader::new();
+    for number in 0..10 {
+        leader.begin(&format!("killed{number}"));
+    }
+    assert!(!leader.has_outage("psp"));
+    leader.wait(limits::OWN_TTL_MS);
+    assert!(leader.has_outage("psp"));
+}
+
+#[test]
+fn each_answer_allows_one_more_open_permission_and_twenty_end_the_outage() {
+    let mut leader = Leader::in_outage();
+    for expected in [1, 2, 4, 8, 16, 40] {
+        let answers = (0..40).map(|number| leader.begin(&format!("inv{expected}-{number}")));
+        let open: Vec<_> = answers
+            .filter(|answer| *answer != withheld(2_000))
+            .collect();
+        assert_eq!(open.len(), expected);
+        for answer in &open {
+            leader.finish(answer, charged());
+        }
+    }
+    leader.charge("next", unknown());
+    assert!(!leader.has_outage("psp"));
+}
+
+#[test]
+fn an_unknown_outcome_ends_its_round_whatever_the_other_probes_report() {
+    let mut leader = Leader::in_outage();
+    leader.charge("first", charged());
+    let open = [leader.begin("a"), leader.begin("b")];
+    leader.finish(&open[0], unknown());
+    leader.finish(&open[1], charged());
+    assert_eq!(leader.begin("next"), withheld(2_000));
+}
+
+/// Eight workers charge 400 invoices for five minutes, and call again when they are told to. Returns
+/// how many outcomes are unknown. `request` says of a worker at a time how long its request takes,
+/// and in how many of 100 cases it fails.
+fn unknown_after_a_run(seed: u64, request: fn(usize, u64) -> (u64, u64)) -> (usize, Leader) {
+    let mut leader = Leader::new();
+    let mut dice = Xoshiro256PlusPlus::seed_from_u64(seed);
+    let mut jobs: BTreeSet<(u64, usize)> = (0..400).map(|invoice| (0, invoice)).collect();
+    let mut workers: Vec<(u64, Option<(Answer, OwnOutcome)>)> = (0..8).map(|_| (0, None)).collect();
+    let mut unknown_count = 0;
+    while let Some(worker) = (0..8).min_by_key(|worker| workers[*worker].0)
+        && workers[worker].0 < 300_000
+    {
+        leader.now_ms = workers[worker].0;
+        if let Some((answer, outcome)) = workers[worker].1.take() {
+            leader.finish(&answer, outcome);
+        }
+        let next_at = jobs.first().map_or(u64::MAX, |(at, _)| *at);
+        workers[worker].0 = next_at.max(leader.now_ms + 1);
+        let due = (next_at <= leader.now_ms).then(|| jobs.pop_first());
+        let Some((_, invoice)) = due.flatten() else {
+            continue;
+        };
+        match leader.begin(&format!("inv{invoice}")) {
+            Answer::Withheld { wait_ms } => drop(jobs.insert((leader.now_ms + wait_ms, invoice))),
+            answer => {
+                let (takes_ms, percent) = request(worker, leader.now_ms);
+                let fails = dice.random_range(0..100) < percent;
+                unknown_count += usize::from(fails);
+                let outcome = if fails { unknown() } else { charged() };
+                workers[worker] = (leader.now_ms + takes_ms, Some((answer, outcome)));
+            }
+        }
+    }
+    (unknown_count, leader)
+}
+
+#[test]
+#[ignore = "long"]
+fn a_provider_that_fails_in_part_costs_about_forty_invoices_and_a_healthy_one_is_never_paused() {
+    let rows: [fn(usize, u64) -> (u64, u64); 6] = [
+        |_, _| (300, 100),
+        |_, now_ms| (300, if now_ms < 20_000 { 90 } else { 0 }),
+        |_, _| (300, 70),
+        |_, _| (300, 50),
+        |_, _| (300, 30),
+        |worker, _| if worker % 3 == 0 { (5, 100) } else { (300, 0) },
+    ];
+    for (seed, request) in (1..).zip(rows) {
+        let (unknown_count, leader) = unknown_after_a_run(seed, request);
+        println!("row {seed}: {unknown_count} of 400 are unknown");
+        assert!(unknown_count <= 40, "row {seed}: {unknown_count}");
+        assert!(leader.health().counts.refusals.contains_key("withheld"));
+    }
+    let (_, leader) = unknown_after_a_run(7, |_, _| (300, 2));
+    assert_eq!(leader.health().counts.permissions, 400);
+    assert!(leader.health().counts.refusals.is_empty());
 }
 
 #[test]
 fn only_one_probe_runs_and_a_holder_that_never_reports_is_replaced() {
     let mut leader = Leader::in_outage();
     assert!(matches!(leader.begin("probe"), Answer::Permitted(_)));
-    leader.wait(59_000);
+    leader.wait(29_000);
     assert_eq!(leader.begin("next"), withheld(2_000));
     leader.wait(1_000);
+    assert_eq!(leader.begin("next"), withheld(2_000));
+    leader.wait(2_000);
     leader.charge("next", charged());
-    assert!(!leader.providers.has_outage());
 }
 
 #[test]
@@ -316,14 +429,16 @@ fn an_outage_withholds_nothing_but_a_new_attempt_at_its_provider() {
 }
 
 #[test]
-fn calls_without_a_name_are_never_withheld() {
+fn calls_without_a_name_pause_too() {
     let mut leader = Leader::new();
-    for number in 0..30 {
-        let begin = leader.request(&format!("inv{number}"), "psp").attempt.begin;
-        let answer = leader.answer(Command::BeginOwnCharge(Box::new(begin)));
+    for number in 0..11 {
+        let request = leader.request(&format!("inv{number}"), "");
+        let answer = leader.ask(request);
         leader.finish(&answer, unknown());
     }
-    assert!(leader.health().is_failing());
+    let request = leader.request("next", "");
+    assert_eq!(leader.ask(request), withheld(2_000));
+    leader.charge("named", charged());
 }
 
 #[test]
@@ -399,22 +514,46 @@ fn an_operator_can_pause_a_named_provider() {
 }
 
 #[test]
-fn further_names_share_one_count_until_the_first_ones_fall_silent() {
+fn further_names_share_their_counters_and_not_their_outages() {
     let mut leader = Leader::new();
-    let names_after = |leader: &mut Leader, name: &str| {
-        let request = leader.request(name, name);
+    let charge = |leader: &mut Leader, invoice: String, name: &str, outcome| {
+        let request = leader.request(&invoice, name);
         let answer = leader.ask(request);
-        if matches!(answer, Answer::Permitted(_)) {
-            leader.finish(&answer, unknown());
-        }
-        leader.providers.health(leader.wall()).count()
+        leader.finish(&answer, outcome);
     };
-    for number in 0..3 * PROVIDERS_MAX {
-        assert!(names_after(&mut leader, &format!("p{number}")) <= PROVIDERS_MAX + 1);
+    for number in 0..3 * LABELS_MAX {
+        let name = format!("p{number}");
+        charge(&mut leader, name.clone(), &name, charged());
     }
-    assert!(leader.providers.has_outage());
-    leader.wait(limits::DAY_MS);
-    assert_eq!(names_after(&mut leader, "psp"), 1);
+    assert_eq!(
+        leader.providers.health(leader.wall()).count(),
+        LABELS_MAX + 1
+    );
+    for number in 0..11 {
+        charge(&mut leader, format!("u{number}"), "down", unknown());
+    }
+    assert!(leader.has_outage("down"));
+    for number in 0..3 {
+        charge(&mut leader, format!("inv{number}"), "healthy", charged());
+    }
+    let mut shown = leader.providers.health(leader.wall());
+    assert!(shown.any(|(name, _)| name.is_some_and(|name| name.as_str() == "down")));
+}
+
+#[test]
+fn the_queue_gets_one_probe_at_a_time() {
+    let mut leader = Leader::in_outage();
+    let offer = |leader: &mut Leader| {
+        let name = ProviderId::new("psp").ok();
+        let (now, wall) = (ClusterTime(leader.now_ms), leader.wall());
+        leader
+            .providers
+            .offer_attempts(name.as_ref(), 16, now, wall)
+    };
+    assert_eq!([offer(&mut leader), offer(&mut leader)], [1, 0]);
+    assert!(leader.health().withheld_since.is_some());
+    leader.charge("probe", charged());
+    assert_eq!(offer(&mut leader), 2);
 }
 
 #[test]

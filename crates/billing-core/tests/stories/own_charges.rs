@@ -256,7 +256,7 @@ fn a_holder_that_charges_after_all_makes_a_listed_overpayment() {
         360s  ben finishes inv/1 none stopped ana         => not before 0 ms
         360s  ben asks inv of 80                          => L.2.inv of 80 within 60000 ms, token 2
         361s  ben finishes inv/2 charged id pay_2 token 2 => paid by pay_2
-        362s  ana finishes inv/1 charged token 1          => needs a person: REVIEW
+        362s  ana finishes inv/1 charged token 1          => needs a person: REVIEW | from 9: paid by pay_2
               alarm: inv L.1.inv: charged a second time
         362s  step of inv                                 => Refund 80, L.1.inv
     ",

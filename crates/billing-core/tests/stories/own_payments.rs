@@ -88,11 +88,11 @@ fn a_person_is_asked_three_days_after_the_expected_end_and_after_21_days_at_the_
 #[test]
 fn a_failure_is_a_decline_that_counts_and_waits_a_day() {
     let mut story = "1d  web tells inv P1 failed => not before 86400000 ms\n".to_owned();
-    for n in 2..=8 {
-        let state = if n < 8 {
+    for n in 2..=3 {
+        let state = if n < 3 {
             "not before 86400000 ms"
         } else {
-            "needs a person: FAILED"
+            "not before 86400000 ms | from 9: needs a person: FAILED"
         };
         story += &format!(
             "{n}d  ana asks inv of 80 => L.{n}.inv of 80 within 60000 ms, token {n}
@@ -100,7 +100,7 @@ fn a_failure_is_a_decline_that_counts_and_waits_a_day() {
              {n}d  web tells inv P{n} failed => {state}\n"
         );
     }
-    check_debit(&(story + "9d  case of inv => failed"));
+    check_debit(&(story + "4d  case of inv => awaits its application | from 9: failed"));
 }
 
 #[test]
@@ -775,7 +775,7 @@ fn a_cancellation_or_a_transfer_is_kept_until_the_outcome() {
     check_debit(
         "
          1d  op records transfer T1 of 30 on inv => WAITING
-         2d  web tells inv P1 succeeded          => needs a person: REVIEW
+         2d  web tells inv P1 succeeded          => needs a person: REVIEW | from 9: paid by T1
              alarm: inv P1: charged a second time
          2d  balance of inv                      => REVIEW, owed 80, paid 110, to refund 30
     ",

@@ -138,7 +138,7 @@ fn a_fee_and_a_transfer_under_a_debit_leave_the_debit_to_refund() {
         "
          1d  ben asks inv of 54 version 2      => pending: P1 of L.1.inv; total 54
          2d  ben changes inv transfer T1 of 54 => pending: P1 of L.1.inv; 0 due
-         3d  web tells inv P1 succeeded        => needs a person: REVIEW; total 54
+         3d  web tells inv P1 succeeded        => needs a person: REVIEW; total 54 | from 9: paid by T1; total 54
              alarm: inv P1: charged a second time
          3d  sum of inv                        => question, open -49
          3d  step of inv                       => Refund 49, T1
@@ -433,7 +433,7 @@ fn advice_to_refund_names_a_transfer_before_a_debit() {
     check_running(
         "
          1d  op records transfer T1 of 30 on inv => WAITING
-         2d  web tells inv P1 succeeded          => needs a person: REVIEW; total 49
+         2d  web tells inv P1 succeeded          => needs a person: REVIEW; total 49 | from 9: paid by T1; total 49
              alarm: inv P1: charged a second time
          2d  step of inv                         => Refund 30, T1
     ",

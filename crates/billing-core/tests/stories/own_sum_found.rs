@@ -49,7 +49,7 @@ fn goodwill_is_never_more_than_the_total() {
          2d  op records transfer T1 of 5 on inv           => REVIEW
              alarm: inv T1: charged with another sum than invoiced
          2d  op explains F1 on inv as gift                => REVIEW
-         3d  ben asks inv of 29 version 2                 => needs a person: REVIEW; total 29
+         3d  ben asks inv of 29 version 2                 => needs a person: REVIEW; total 29 | from 9: paid by P1; total 29
          3d  sum of inv                                   => question, open -5, goodwill 29
     ",
     );

@@ -64,7 +64,7 @@ fn a_refund_that_is_given_up_is_goodwill_until_it_fails() {
 #[test]
 fn an_invoice_stays_paid_and_listed_when_both_of_its_payments_are_refunded() {
     check_paid(
-        "1d  web tells inv P2 succeeded of 49   => needs a person: REVIEW; total 49
+        "1d  web tells inv P2 succeeded of 49   => paid by P1; total 49
              alarm: inv P2: charged a second time
          1d  op confirms inv/1 P2               => REVIEW
          2d  web tells inv P1 refunded F1 of 49 => paid by P1; total 49

@@ -87,7 +87,7 @@ fn a_payment_that_an_attempt_has_claimed_is_offered_to_no_other_invoice() {
          1s  ana changes inv transfer T1 of 50    => unknown: L.1.inv of ana, look up in 300000 ms; 30 due
          1s  web tells inv P1 succeeded of 80     => unknown: L.1.inv of ana, look up in 300000 ms
          1s  case of other                        => question
-         2s  web tells inv P1 succeeded of 80 ref 1 => needs a person: REVIEW
+         2s  web tells inv P1 succeeded of 80 ref 1 => paid by T1
          2s  case of other                        => awaits its application",
     );
 }

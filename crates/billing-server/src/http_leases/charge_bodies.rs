@@ -22,8 +22,8 @@ pub struct BeginRequest {
     /// 1 to 128 bytes of visible text. One debt must always have the same id.
     #[schema(min_length = 1, max_length = 128, example = "inv-7")]
     invoice_id: String,
-    /// The whole invoice, in the currency's minor unit, such as cents.
-    #[schema(minimum = 1, example = 4_900)]
+    /// The whole invoice, in the currency's minor unit, such as cents. An invoice of 0 is paid at once.
+    #[schema(minimum = 0, example = 4_900)]
     total_minor: i64,
     /// The ISO 4217 code.
     #[schema(min_length = 3, max_length = 3, example = "EUR")]
@@ -34,6 +34,9 @@ pub struct BeginRequest {
     /// The amount that you will charge. It must be the amount due. Default: the total.
     #[schema(minimum = 1)]
     amount_minor: Option<i64>,
+    /// In place of `amount_minor`: the total, less the transfers and credit notes that your own code
+    /// has booked. The permission is for the amount due, if that is no more.
+    at_most_minor: Option<i64>,
     /// Names this process for people, who may have to check that it has stopped. With a `token`, the
     /// lease's holder counts instead.
     #[schema(min_length = 1, max_length = 128, example = "host-3/4711")]
@@ -79,7 +82,7 @@ pub struct BeginRequest {
     version: Option<i64>,
     /// Your name for the payment provider. During its outage, the state is then `paused`, with a
     /// `wait_ms`. Only a caller with the same name continues an attempt, or ends it by `no_payment`.
-    /// Default: no outage is noticed.
+    /// All callers without a name count as one provider.
     #[schema(min_length = 1, max_length = 64, example = "mollie")]
     provider: Option<String>,
 }
@@ -260,6 +263,19 @@ pub fn payment_id(value: Option<Value>) -> String {
     }
 }
 
+/// Refuses an empty name, which would stand for none.
+pub fn provider(name: Option<String>) -> Result<String, Problem> {
+    if name.as_deref() == Some("") {
+        return Err(invalid_field("provider"));
+    }
+    Ok(name.unwrap_or_default())
+}
+
+pub fn version(number: Option<i64>) -> Result<Option<u64>, Problem> {
+    let version = number.map(u64::try_from).transpose();
+    version.map_err(|_| invalid_field("version"))
+}
+
 impl TryFrom<BeginRequest> for v1::BeginRequest {
     type Error = Problem;
 
@@ -274,6 +290,8 @@ impl TryFrom<BeginRequest> for v1::BeginRequest {
             currency: request.currency,
             customer_id: request.customer_id,
             amount_minor: request.amount_minor,
+            at_most_minor: request.at_most_minor,
+            zero_total: request.total_minor == 0,
             holder: request.holder,
             request_id,
             repeat: request.repeat.unwrap_or(false),
@@ -287,12 +305,8 @@ impl TryFrom<BeginRequest> for v1::BeginRequest {
             has_look_up: request.has_look_up.unwrap_or(false),
             ..Default::default()
         };
-        if request.provider.as_deref() == Some("") {
-            return Err(invalid_field("provider"));
-        }
-        begin.provider = request.provider.unwrap_or_default();
-        let version = request.version.map(u64::try_from).transpose();
-        begin.version = version.map_err(|_| invalid_field("version"))?;
+        begin.provider = provider(request.provider)?;
+        begin.version = version(request.version)?;
         Ok(begin)
     }
 }

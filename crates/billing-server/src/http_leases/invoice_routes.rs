@@ -10,7 +10,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::bodies::invalid_field;
-use super::charge_bodies::{payment_id, zero_if_unset};
+use super::charge_bodies::{payment_id, provider, version, zero_if_unset};
 use super::charge_routes::empty_answer;
 use super::charge_state::ChargeState;
 use super::json::{self, JsonBody};
@@ -21,11 +21,41 @@ use super::services::{HttpCaller, Services};
 /// Returns the routes with their descriptions.
 pub fn all() -> OpenApiRouter<Services> {
     OpenApiRouter::new()
+        .routes(routes!(submit_own_invoice))
         .routes(routes!(get_own_invoice))
         .routes(routes!(cancel_own_invoice))
         .routes(routes!(retry_own_invoice))
         .routes(routes!(record_own_transfer))
         .routes(routes!(record_own_credit_note))
+}
+
+/// An invoice that you will charge when it is due.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct SubmitOwnInvoiceRequest {
+    /// As in `begin`.
+    #[schema(min_length = 1, max_length = 128, example = "sub-7/2027-02")]
+    invoice_id: String,
+    /// As in `begin`.
+    #[schema(minimum = 0, example = 4_900)]
+    total_minor: i64,
+    /// As in `begin`.
+    #[schema(min_length = 3, max_length = 3, example = "EUR")]
+    currency: String,
+    /// As in `begin`.
+    #[schema(min_length = 1, max_length = 128, example = "cus_42")]
+    customer_id: String,
+    /// As in `begin`.
+    #[schema(minimum = 0)]
+    version: Option<i64>,
+    /// No attempt begins before this time, in Unix milliseconds. Only a higher `version` than that of
+    /// the last such time may name another one. Default: the recorded time, or else at once.
+    #[schema(minimum = 1)]
+    #[serde(default, deserialize_with = "numbers::milliseconds")]
+    due_at_unix_ms: Option<i64>,
+    /// As in `begin`. `get-due-invoices` returns the invoice for this name.
+    #[schema(min_length = 1, max_length = 64, example = "mollie")]
+    provider: Option<String>,
 }
 
 /// Names the invoice that you want to read.
@@ -59,6 +89,10 @@ struct RetryOwnInvoiceRequest {
     /// repeat starts no second round. An invoice takes 64.
     #[schema(value_type = String, example = "card_2")]
     retry_id: Value,
+    /// Makes this amount due on a paid invoice, such as a late fee. It must be the whole open sum, and
+    /// only a higher total may have caused it.
+    #[schema(minimum = 1)]
+    amount_minor: Option<i64>,
 }
 
 /// A transfer or a credit note.
@@ -90,7 +124,7 @@ struct OwnInvoice {
     invoice_id: String,
     /// What `begin` would answer now. It is never a permission.
     state: ChargeState,
-    /// The recorded total. 0, with an empty currency and customer: no `begin` has stated it yet.
+    /// The recorded total. 0, with an empty currency and customer: no call has stated it yet.
     total_minor: i64,
     currency: String,
     customer_id: String,
@@ -105,7 +139,7 @@ struct OwnInvoice {
     refunded_minor: i64,
     /// What a bank has taken back.
     returned_minor: i64,
-    /// What remains to be charged. Pass it to `begin` as `amount_minor`.
+    /// What remains to be charged.
     due_minor: i64,
     /// billingd lists the invoice for a person.
     needs_person: bool,
@@ -113,6 +147,32 @@ struct OwnInvoice {
     /// payment, and for an excess of recorded transfers alone. billingd does not make a refund happen
     /// only once: the sum stays until you report the refund.
     to_refund_minor: i64,
+}
+
+/// States or corrects an invoice by the rules of `begin`, and charges nothing.
+///
+/// Needs the role `charger`. A lower `version` changes nothing. Safe to repeat: a repeat lifts no wait
+/// and no deferral.
+#[utoipa::path(post, path = "/v1/charges/submit-own-invoice", request_body = SubmitOwnInvoiceRequest, responses(
+    (status = 200, description = "The invoice, as it is now.", body = OwnInvoice),
+    (status = 409, description = "The cluster has refused, for example because its memory is full.", body = Problem, content_type = "application/problem+json"),
+))]
+async fn submit_own_invoice(
+    caller: HttpCaller,
+    JsonBody(body): JsonBody<SubmitOwnInvoiceRequest>,
+) -> Result<Response, Problem> {
+    let request = v1::SubmitOwnInvoiceRequest {
+        invoice_id: body.invoice_id,
+        total_minor: Some(body.total_minor),
+        currency: body.currency,
+        customer_id: body.customer_id,
+        version: version(body.version)?,
+        due_at_unix_ms: zero_if_unset("due_at_unix_ms", body.due_at_unix_ms)?,
+        provider: provider(body.provider)?,
+    };
+    let mut invoices = caller.own_invoices();
+    let call = invoices.submit_own_invoice(caller.request(request));
+    answer(caller.response(call).await)
 }
 
 /// Reads an invoice that you charge yourself.
@@ -170,6 +230,7 @@ async fn retry_own_invoice(
     let request = v1::RetryOwnInvoiceRequest {
         invoice_id: body.invoice_id,
         retry_id: payment_id(Some(body.retry_id)),
+        amount_minor: body.amount_minor,
     };
     let mut invoices = caller.own_invoices();
     let call = invoices.retry_own_invoice(caller.request(request));

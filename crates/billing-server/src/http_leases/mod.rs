@@ -7,6 +7,7 @@ mod charge_bodies;
 mod charge_routes;
 mod charge_state;
 mod description;
+mod due_routes;
 mod event_routes;
 mod guard;
 mod invoice_routes;
@@ -35,6 +36,7 @@ pub(crate) fn router(serving: &Serving, options: Options, limits: Limits) -> Rou
     let (routes, description) = routes::all()
         .merge(charge_routes::all())
         .merge(invoice_routes::all())
+        .merge(due_routes::all())
         .merge(event_routes::all())
         .split_for_parts();
     let description = description::with_common_parts(description);

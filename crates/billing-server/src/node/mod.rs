@@ -31,6 +31,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use billing_core::due_queue::{DueInvoices, DueRequest};
 use billing_core::{Actor, Command, FencingToken, Ledger, Rejection, WallTime};
 use billing_env::{BoxFuture, Env, Listener, MonoTime};
 use billing_store::{Disk, DiskFigures};
@@ -116,6 +117,11 @@ impl Node {
     /// Proposes a command whose answer no client needs, and does not wait for it.
     pub(crate) fn propose_in_background(&self, actor: Actor, command: Command) {
         self.running.commands.propose_in_background(actor, command);
+    }
+
+    /// Takes due invoices out of the leader's queue.
+    pub(crate) async fn take_due(&self, request: &DueRequest) -> Result<DueInvoices, CallError> {
+        self.running.due.take(request).await
     }
 
     /// The name of the ledger, once this node has applied its bootstrap.

@@ -32,6 +32,7 @@ use super::peers::replacement;
 use super::peers::service::PeerService;
 use super::peers::{divergence, hello_rounds};
 use super::raft_node::{RaftNode, until_true};
+use super::read::due::{self, Due};
 use super::read::linearizable::{self, ReadIndexQueue};
 use super::status::Receiving;
 use super::upgrade;
@@ -85,6 +86,7 @@ pub(super) struct RunningNode {
     pub node: Arc<RaftNode>,
     pub commands: Arc<Commands>,
     pub reads: ReadIndexQueue,
+    pub due: Arc<Due>,
     pub changes: Arc<MembershipChanges>,
     pub removal: Arc<RemovalWatch>,
     /// The snapshot that this node is receiving.
@@ -232,7 +234,13 @@ pub(super) async fn start(
         changing: Arc::default(),
     });
     let listener_closing = Arc::new(watch::Sender::new(false));
+    let archive = PeerArchives {
+        peers: peers.clone(),
+        archivist: archivist.clone(),
+    };
+    let due = Arc::new(Due::new(archive.clone()));
     let service = PeerService {
+        due: due.clone(),
         peers: peers.clone(),
         archivist: archivist.clone(),
         changes: changes.clone(),
@@ -255,10 +263,6 @@ pub(super) async fn start(
         snapshot_schedule: snapshot_schedule.clone(),
         stragglers,
     };
-    let archive = PeerArchives {
-        peers: peers.clone(),
-        archivist: archivist.clone(),
-    };
     let memory_limit = MemoryLimit::new(node.config.memory_max);
     let queues = vec![
         spawn(proposer::run(
@@ -278,6 +282,7 @@ pub(super) async fn start(
         archiving,
         spawn(memory_limit.watch(node.clone())),
         spawn(linearizable::run(peers.clone(), pending_reads)),
+        spawn(due::run(due.clone())),
         spawn(ticks::run(commands.clone())),
         spawn(announcements::run(commands.clone())),
         spawn(watch_disk(node.clone(), disk.log.clone())),
@@ -325,6 +330,7 @@ pub(super) async fn start(
         node,
         commands,
         reads,
+        due,
         changes,
         removal,
         receiving,

@@ -221,6 +221,10 @@ ledger_requests! {
         |request, _| ResolveByExport::try_from(&request).map(|export| Command::ResolveByExport(Box::new(export))),
         Reply::OwnChargeState(state) => (*state).into();
 
+    SubmitOwnInvoiceRequest => OwnInvoice, |_| CLIENT,
+        |request, _| Command::try_from(request),
+        Reply::OwnInvoice(invoice) => (*invoice).into();
+
     CancelOwnInvoiceRequest => OwnInvoice, |_| CLIENT,
         |request, _| Command::try_from(request),
         Reply::OwnInvoice(invoice) => (*invoice).into();

@@ -18,6 +18,7 @@ mod collection;
 mod commands;
 mod crossed_news;
 mod debt;
+mod due;
 mod event;
 mod event_page;
 mod expired;
@@ -77,6 +78,7 @@ pub fn routes(
         access,
         reporting: Mutex::default(),
         workers: Default::default(),
+        due_waiters: Semaphore::new(due::DUE_WAITERS_MAX),
         event_waiters: Semaphore::new(event::EVENT_WAITERS_MAX),
     });
     billing_rpc::client_routes(billing_rpc::ClientServices {

@@ -1,5 +1,5 @@
-//! OwnChargeService, OwnPaymentService and OwnInvoiceService. Each call but the read is one command
-//! of the ledger, which `commands.rs` translates.
+//! OwnChargeService, OwnPaymentService and OwnInvoiceService. Each call but the two reads is one
+//! command of the ledger, which `commands.rs` translates.
 
 use billing_core::InvoiceId;
 use billing_proto::v1::own_charge_service_server::OwnChargeService;
@@ -9,6 +9,7 @@ use billing_proto::{status, v1};
 use tonic::{Request, Response, Status};
 
 use super::commands::command_calls;
+use super::due::due_invoices;
 use super::failures::out_of_bounds;
 use super::state::Services;
 
@@ -31,10 +32,20 @@ impl OwnPaymentService for Services {
 #[tonic::async_trait]
 impl OwnInvoiceService for Services {
     command_calls! {
+        submit_own_invoice(SubmitOwnInvoiceRequest);
         cancel_own_invoice(CancelOwnInvoiceRequest);
         retry_own_invoice(RetryOwnInvoiceRequest);
         record_own_transfer(RecordOwnTransferRequest);
         record_own_credit_note(RecordOwnCreditNoteRequest);
+    }
+
+    async fn get_due_invoices(
+        &self,
+        request: Request<v1::GetDueInvoicesRequest>,
+    ) -> Result<Response<v1::GetDueInvoicesResponse>, Status> {
+        let ids = due_invoices(self, request.into_inner()).await?;
+        let invoice_ids = ids.iter().map(InvoiceId::to_string).collect();
+        Ok(Response::new(v1::GetDueInvoicesResponse { invoice_ids }))
     }
 
     async fn get_own_invoice(

@@ -24,4 +24,6 @@ pub struct Services {
     pub workers: AnnouncedWorkers,
     /// Has a permit for each caller that may wait for events.
     pub event_waiters: Semaphore,
+    /// Likewise for due invoices.
+    pub due_waiters: Semaphore,
 }

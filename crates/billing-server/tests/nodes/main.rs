@@ -29,6 +29,7 @@ mod services {
     mod charge;
     mod cluster;
     mod damage;
+    mod due_invoices;
     mod events;
     mod find_ids;
     mod forwarding;

@@ -68,9 +68,11 @@ impl Action {
 impl ChangeOwnInvoice {
     pub(super) fn creates(&self) -> Creates<'_> {
         match self.change {
-            OwnChange::Cancel { .. } | OwnChange::CreditNote(_) => Creates::Invoice(&self.invoice),
+            OwnChange::Submit(_) | OwnChange::Cancel { .. } | OwnChange::CreditNote(_) => {
+                Creates::Invoice(&self.invoice)
+            }
             OwnChange::Transfer(_) => Creates::ForMoney,
-            OwnChange::Retry { .. } => Creates::Nothing,
+            OwnChange::Retry { .. } | OwnChange::ChargeRise { .. } => Creates::Nothing,
         }
     }
 }

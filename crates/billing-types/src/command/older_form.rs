@@ -1,7 +1,11 @@
 //! Translates newer commands for a cluster in which a node of the last release still runs. A
 //! translated outcome must never prove more than the original one.
 
-use super::{Command, FinishOwnCharge, OwnOutcome, ReportPaymentOfDay};
+use super::{
+    BeginAtProvider, BeginOwn, Command, FinishOwnCharge, OwnOutcome, OwnRetry, ReportPaymentOfDay,
+};
+use crate::ids::{AmountMinor, RetryInMs};
+use crate::limits::DAY_MS;
 
 impl Command {
     /// Returns this command in a form that `release` can read. Returns None if there is no such
@@ -14,12 +18,12 @@ impl Command {
         match self {
             // The web UI has compared the invoice just before, and an `Act` has a version too.
             Self::IfUnchanged(form) => form.command.in_release(release),
-            // A pending payment must be recorded. Its success can still state the currency.
+            Self::BeginOwn(own) => older_begin(*own)?.in_release(release),
             Self::FinishOwnCharge(finish) => {
-                Self::FinishOwnCharge(without_currency(*finish)?.into()).in_release(release)
+                Self::FinishOwnCharge(older_finish(*finish)?.into()).in_release(release)
             }
             Self::EndOwnFunction(finish) => {
-                Self::EndOwnFunction(without_currency(*finish)?.into()).in_release(release)
+                Self::EndOwnFunction(older_finish(*finish)?.into()).in_release(release)
             }
             Self::ReportNews(report) if report.purpose.is_none() => {
                 let news = report.news;
@@ -36,13 +40,32 @@ impl Command {
     }
 }
 
-/// Returns the report without the currency of its pending payment, or None if it has no such one.
-fn without_currency(finish: FinishOwnCharge) -> Option<FinishOwnCharge> {
-    let OwnOutcome::PendingIn(pending, _) = finish.outcome else {
+/// Returns the report in the form of release 8, or None if it has that form already.
+fn older_finish(mut finish: FinishOwnCharge) -> Option<FinishOwnCharge> {
+    match &mut finish.outcome {
+        // A pending payment must be recorded. Its success can still state the currency.
+        OwnOutcome::PendingIn(pending, _) => finish.outcome = OwnOutcome::Pending(pending.clone()),
+        OwnOutcome::Declined { retry, .. } | OwnOutcome::Failed { retry, .. }
+            if *retry == OwnRetry::Schedule =>
+        {
+            *retry = OwnRetry::After(RetryInMs::nearest(DAY_MS));
+        }
+        _ => return None,
+    }
+    Some(finish)
+}
+
+/// Returns the Begin in the form of release 8, which knows no upper bound and no total of zero.
+fn older_begin(own: BeginOwn) -> Option<Command> {
+    if own.is_at_most || own.attempt.begin.total == AmountMinor::ZERO {
         return None;
-    };
-    Some(FinishOwnCharge {
-        outcome: OwnOutcome::Pending(pending),
-        ..finish
+    }
+    Some(match own.provider {
+        Some(provider) => Command::BeginAtProvider(Box::new(BeginAtProvider {
+            attempt: own.attempt,
+            provider,
+            admission: own.admission,
+        })),
+        None => Command::BeginOwnAttempt(Box::new(own.attempt)),
     })
 }

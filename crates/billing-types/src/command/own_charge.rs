@@ -9,7 +9,7 @@ use crate::ids::{
     AmountMinor, CustomerId, DeclineCode, Detail, Evidence, FencingToken, HolderId, IdempotencyKey,
     InFlightMs, InvoiceId, ProviderId, Reference, RequestId, RetryInMs, TtlMs, ValidForMs,
 };
-use crate::release::{NEXT_CALLS, OWN_PAYMENTS, PROVEN_LOOK_UPS};
+use crate::release::{DUE_INVOICES, NEXT_CALLS, OWN_PAYMENTS, PROVEN_LOOK_UPS};
 
 /// States an invoice if it is new, takes or checks its lease, and permits one request to the
 /// provider.
@@ -43,6 +43,17 @@ pub struct BeginAtProvider {
     pub provider: ProviderId,
     /// Set by the leader.
     pub admission: Admission,
+}
+
+/// A Begin with all that its caller can say. The three older commands are parts of it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BeginOwn {
+    pub attempt: BeginOwnAttempt,
+    pub provider: Option<ProviderId>,
+    /// Set by the leader.
+    pub admission: Admission,
+    /// The caller charges what is due, if that is no more than [`BeginOwnCharge::amount`].
+    pub is_at_most: bool,
 }
 
 /// Whether the leader lets a Begin open a new attempt. The log stores a variant by its position.
@@ -153,10 +164,12 @@ pub struct OwnPayment {
 /// When an attempt may follow a decline. The log stores a variant by its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OwnRetry {
-    /// After the ledger's back-off.
+    /// Until release 8: after a minute, which doubles with each decline.
     BackOff,
     After(RetryInMs),
     Never,
+    /// After the next wait of [`crate::limits::OWN_DECLINE_WAITS_DAYS`].
+    Schedule,
 }
 
 impl Command {
@@ -167,8 +180,30 @@ impl Command {
             Self::BeginOwnCharge(begin) => Some((begin, OwnCaller::default())),
             Self::BeginOwnAttempt(own) => Some((&own.begin, own.caller)),
             Self::BeginAtProvider(named) => Some((&named.attempt.begin, named.attempt.caller)),
+            Self::BeginOwn(own) => Some((&own.attempt.begin, own.attempt.caller)),
             _ => None,
         }
+    }
+
+    /// Returns the provider of a Begin with the leader's decision, if its form has room for that.
+    #[must_use]
+    pub fn admission(&self) -> Option<(Option<&ProviderId>, Admission)> {
+        match self {
+            Self::BeginAtProvider(named) => Some((Some(&named.provider), named.admission)),
+            Self::BeginOwn(own) => Some((own.provider.as_ref(), own.admission)),
+            _ => None,
+        }
+    }
+
+    /// Writes the leader's decision into a command that has an [`Command::admission`].
+    #[must_use]
+    pub fn with_admission(mut self, admission: Admission) -> Self {
+        match &mut self {
+            Self::BeginAtProvider(named) => named.admission = admission,
+            Self::BeginOwn(own) => own.admission = admission,
+            _ => {}
+        }
+        self
     }
 }
 
@@ -188,6 +223,11 @@ impl OwnOutcome {
     #[must_use]
     pub fn min_release(&self) -> u32 {
         match self {
+            Self::Declined { retry, .. } | Self::Failed { retry, .. }
+                if *retry == OwnRetry::Schedule =>
+            {
+                DUE_INVOICES
+            }
             Self::Charged(_)
             | Self::Declined { .. }
             | Self::NotSent { .. }

@@ -3,7 +3,7 @@
 use super::Work::{New, Ongoing};
 use super::creates::Creates::{self, ForMoney, Invoice, Nothing, Submission};
 use super::facts::{self, NamesSessions, Sender, Work, command_table};
-use super::{Command, ReleaseLease};
+use super::{Command, OwnChange, ReleaseLease};
 use crate::ids::{FencingToken, InvoiceId};
 use crate::release::FORM_VERSIONS;
 
@@ -384,8 +384,10 @@ command_table! {
         token: NONE, reads: (), sessions: (), creates: Nothing,
     }
     ChangeOwnInvoice(change) {
-        release: 7, work: Ongoing,
+        release: change.change.min_release(),
+        work: if matches!(change.change, OwnChange::Submit(_)) { New } else { Ongoing },
         calls: [
+            "SubmitOwnInvoice" => WorkerAndGate,
             "CancelOwnInvoice" => WorkerAndGate,
             "RetryOwnInvoice" => WorkerAndGate,
             "RecordOwnTransfer" => WorkerAndGate,
@@ -439,5 +441,11 @@ command_table! {
     AnswerSearch(found) {
         release: 9, work: Ongoing, calls: [],
         token: NONE, reads: found.key.invoice, sessions: (), creates: Nothing,
+    }
+    // The method `Begin` sends it.
+    BeginOwn(own) {
+        release: 9, work: New, calls: [],
+        token: own.attempt.begin.token(), reads: own.attempt.begin.invoice,
+        sessions: own.attempt.begin, creates: Invoice(&own.attempt.begin.invoice),
     }
 }

@@ -144,8 +144,8 @@ groups:
             Permissions for provider {{ $labels.provider }} are withheld, or were in the last 15
             minutes.
           description: >-
-            Many outcomes in a row were unknown. Read your application's log and the provider's
-            status page. Charges continue by themselves once the provider answers a probe.
+            Many recent outcomes were unknown. Read your application's log and the provider's
+            status page. Charges continue by themselves once the provider answers its probes.
             `billingctl doctor` says whether they have. Charge nobody by hand.
           runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdpermissionswithheld
 

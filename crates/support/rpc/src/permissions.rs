@@ -161,7 +161,7 @@ pub fn may_read_token_hashes(caller: &Principal) -> bool {
 /// change an invoice outside a charge, also refuses a caller without a token or a certificate. An
 /// unknown method is UNIMPLEMENTED.
 pub fn permit(caller: &Principal, method: &str) -> Result<(), Status> {
-    if method == "ChargeStream" {
+    if matches!(method, "ChargeStream" | "GetDueInvoices") {
         return permit(caller, "Begin");
     }
     let Some(needed) = roles_for(method) else {

@@ -51,6 +51,52 @@ async fn an_invoice_changes_and_its_rest_is_charged() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_submitted_invoice_is_due_and_so_is_its_late_fee() -> Result<()> {
+    let (_folder, cluster) = start(1, &[]).await?;
+    let node = &cluster.http_address(1);
+    let submit = async |total_minor: i64, version: u64| {
+        let debt = begin_version(total_minor, version);
+        let body = json!({"total_minor": total_minor, "version": version,
+            "currency": debt["currency"], "customer_id": debt["customer_id"]});
+        invoice_after(node, "submit-own-invoice", body).await
+    };
+    let collect = async |total_minor: i64, version: u64| {
+        let wanted = json!({"prefix": "in", "wait_ms": 5_000});
+        let due = post(node, "get-due-invoices", &wanted)
+            .await?
+            .ok()?
+            .json()?;
+        assert_eq!(due, json!({"invoice_ids": ["inv"]}));
+        let body = with(
+            begin_version(total_minor, version),
+            "at_most_minor",
+            total_minor,
+        );
+        let granted = permission(node, &body).await?;
+        let paid = with(
+            report(&granted, "charged"),
+            "payment_id",
+            format!("pay_{version}"),
+        );
+        finish(node, &paid).await?;
+        anyhow::Ok(granted["amount_minor"].clone())
+    };
+    submit(4_900, 1).await?;
+    assert_eq!(collect(4_900, 1).await?, 4_900);
+    assert_eq!(submit(5_400, 2).await?["needs_person"], true);
+    let fee = json!({"retry_id": "fee-1", "amount_minor": 500});
+    assert_eq!(
+        invoice_after(node, "retry-own-invoice", fee).await?["needs_person"],
+        false
+    );
+    assert_eq!(collect(5_400, 2).await?, 500);
+
+    let free = refusal(node, &with(begin("free", "ana"), "total_minor", 0)).await?;
+    assert_eq!(free["reason"], "paid");
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_lower_total_after_the_payment_is_the_sum_to_refund() -> Result<()> {
     let (_folder, cluster) = start(1, &[]).await?;
     let node = &cluster.http_address(1);

@@ -208,16 +208,22 @@ impl Ledger {
                 })
             }
             Command::BeginOwnCharge(begin) => {
-                self.begin_own_charge(&Begin::new(begin, OwnCaller::default(), None))
+                self.begin_own_charge(Begin::new(begin, OwnCaller::default()))
             }
             Command::BeginOwnAttempt(own) => {
-                self.begin_own_charge(&Begin::new(&own.begin, own.caller, None))
+                self.begin_own_charge(Begin::new(&own.begin, own.caller))
             }
-            Command::BeginAtProvider(named) => {
-                let own = &named.attempt;
-                let provider = Some((&named.provider, named.admission));
-                self.begin_own_charge(&Begin::new(&own.begin, own.caller, provider))
-            }
+            Command::BeginAtProvider(named) => self.begin_own_charge(Begin {
+                provider: Some(&named.provider),
+                admission: named.admission,
+                ..Begin::new(&named.attempt.begin, named.attempt.caller)
+            }),
+            Command::BeginOwn(own) => self.begin_own_charge(Begin {
+                provider: own.provider.as_ref(),
+                admission: own.admission,
+                is_at_most: own.is_at_most,
+                ..Begin::new(&own.attempt.begin, own.attempt.caller)
+            }),
             Command::FinishOwnCharge(finish) => self
                 .with_invoice_or_new(&finish.key.invoice, |cx, invoice| {
                     finish_own_charge(cx, invoice, finish, false)

@@ -44,6 +44,7 @@ impl Beginning<'_> {
             Command::BeginOwnCharge(begin) => Beginning::of_own(begin, reply),
             Command::BeginOwnAttempt(own) => Beginning::of_own(&own.begin, reply),
             Command::BeginAtProvider(named) => Beginning::of_own(&named.attempt.begin, reply),
+            Command::BeginOwn(own) => Beginning::of_own(&own.attempt.begin, reply),
             Command::WithRecords(with) => Beginning::of(&with.command, reply),
             _ => None,
         }
@@ -54,7 +55,7 @@ impl Beginning<'_> {
             Reply::Permitted(permission) => Some(Beginning {
                 invoice: &begin.invoice,
                 token: Some(permission.token),
-                amount: Some(begin.amount),
+                amount: Some(permission.amount),
             }),
             _ => None,
         }

@@ -19,6 +19,7 @@ use super::deferrals::own_due_at;
 use super::matters::{asks_for_total, awaits_payment_for_version, open_matter};
 use super::workers::{Workers, running_workers};
 use crate::ledger::attempt::{MANUAL, check_own_charges_allowed};
+use crate::ledger::money::has_open_news;
 use crate::ledger::record::{Context, Invoice, Phase};
 
 /// Returns the invoice's case at the time `wall`, or None if it is finished or only leased.
@@ -335,10 +336,17 @@ pub(crate) fn is_paid_by_other(invoice: &Invoice, debt: &OwnDebt) -> bool {
         .filter(|_| invoice.is_version_accepted());
     let is_paid = match invoice.phase {
         Phase::Paid => true,
-        Phase::Review(_) => invoice.account().is_above_lower_total(),
+        Phase::Review(_) => is_paid_in_review(invoice),
         Phase::Ready | Phase::Failed | Phase::Cancelled => false,
     };
     is_paid && !invoice.debt().iter().chain(accepted).any(is_same)
+}
+
+/// Whether an invoice in REVIEW is paid, and only has too much money.
+pub(crate) fn is_paid_in_review(invoice: &Invoice) -> bool {
+    let account = invoice.account();
+    account.is_above_lower_total()
+        || (invoice.has_plain_sum() && account.is_paid_beyond_doubt() && !has_open_news(invoice))
 }
 
 /// Whether a paid invoice has refused the calls for another payer's debt, which is still unpaid.

@@ -3,9 +3,9 @@
 
 use billing_types::limits::TRIED_METHODS_MAX;
 use billing_types::{
-    AttemptOutcome, Command, FinishOwnCharge, IdempotencyKey, InvoiceId, MethodId, OwnOutcome,
-    Owner, ReportUnpaid, Retry, SettleCharge, StopReason, TriedMethods, Unpaid, UnpaidCause,
-    UnpaidStep, WallTime,
+    AttemptOutcome, Command, FinishOwnCharge, IdempotencyKey, InvoiceId, MethodId, OwnChange,
+    OwnOutcome, Owner, ReportUnpaid, Retry, SettleCharge, StopReason, TriedMethods, Unpaid,
+    UnpaidCause, UnpaidStep, WallTime,
 };
 
 use super::case::lasting_reason;
@@ -52,6 +52,9 @@ impl<'a> Note<'a> {
             Command::RequeueInvoice(requeue) => (&requeue.invoice, Self::Retry),
             Command::StateDebt(debt) if debt.owner == Owner::Api => {
                 (&debt.submit.invoice, Self::Statement)
+            }
+            Command::ChangeOwnInvoice(own) if matches!(own.change, OwnChange::Submit(_)) => {
+                (&own.invoice, Self::Statement)
             }
             Command::RequestCharge(request) | Command::RequestLowerAmount(request) => {
                 (&request.submit.invoice, Self::Call)

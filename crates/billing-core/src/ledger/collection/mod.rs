@@ -14,8 +14,8 @@ mod matters;
 mod workers;
 
 pub(super) use case::{
-    attempted_or_due_at, awaits_customer_since, case_of, is_paid_by_other, needs_person,
-    refuses_other_payer, standing_refusals,
+    attempted_or_due_at, awaits_customer_since, case_of, is_paid_by_other, is_paid_in_review,
+    needs_person, refuses_other_payer, standing_refusals,
 };
 pub(super) use causes::{Note, store_note};
 pub(super) use deferrals::{defer, own_due_at};

@@ -26,6 +26,7 @@ mod state;
 pub(super) use invoice::changes::{apply_change, follow_change, own_invoice_of};
 pub(super) use invoice::confirmations::confirm_own_payment;
 pub(super) use invoice::events::{all_entries, event_view_of};
+pub(super) use invoice::schedule::{check_due_date, schedule};
 pub(super) use invoice::versions::{follow_version, raise_version};
 pub(super) use invoice::view::own_charge_view;
 pub(super) use invoice::waivers::{give_up, give_up_open_sum, keep_excess, reopen};
@@ -42,7 +43,8 @@ pub(super) use payment::reversals::is_only_implied;
 pub(super) use payment::tracked::{entry_of, holds_entry};
 pub(super) use payment::typed::{check_typed_date, follow_earlier_reversal, forget_charged};
 pub(super) use permission::begin::{answer_without_new_permission, lease_request, permit};
-pub(super) use permission::debt::take_debt;
+pub(super) use permission::debt::{take_debt, take_submitted_debt};
+pub(super) use permission::due_call::due_call;
 pub(super) use permission::finish::{
     finish_own_charge, resolve_own_not_charged, take_permission_back,
 };

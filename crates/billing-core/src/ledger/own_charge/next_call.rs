@@ -3,6 +3,7 @@
 
 use billing_leases::Attempt;
 use billing_types::limits::CALL_AGAIN_MS_MAX;
+use billing_types::own_payment::Pending;
 use billing_types::{Addition, OwnChargeState, WallTime};
 
 use crate::ledger::collection::needs_person;
@@ -29,10 +30,7 @@ pub(crate) fn with_next_call(
             state: Box::new(with_next_call(cx, invoice, *state, to_refund)),
         },
         state => OwnChargeState::WithNextCall {
-            call_again_in_ms: wait_for(cx, invoice, &state).map(|wait_ms| {
-                let wait_ms = wait_ms.clamp(SOON_MS, CALL_AGAIN_MS_MAX);
-                within_key_life(cx, invoice, wait_ms)
-            }),
+            call_again_in_ms: call_again_in_ms(cx, invoice, &state),
             needs_person: needs_person(cx, invoice),
             to_refund,
             state: Box::new(state),
@@ -40,10 +38,25 @@ pub(crate) fn with_next_call(
     }
 }
 
+pub(super) fn call_again_in_ms(
+    cx: &Context,
+    invoice: &Invoice,
+    state: &OwnChargeState,
+) -> Option<u64> {
+    let wait_ms = wait_for(cx, invoice, state)?.clamp(SOON_MS, CALL_AGAIN_MS_MAX);
+    Some(within_key_life(cx, invoice, wait_ms))
+}
+
+/// Returns the time until the payment's expected end. A look-up can clear unclear news at once.
+pub(super) fn expected_in_ms(cx: &Context, pending: &Pending) -> u64 {
+    let expected_at = pending.expected_at.filter(|_| !pending.is_unclear);
+    expected_at.map_or(0, |at| cx.wall_earliest().ms_until(at))
+}
+
 /// Returns how long a further call is of no use, or None if the invoice is finished.
 ///
 /// The wait for an outcome is as long as it has lasted so far. So a card's answer is found in
-/// seconds, and a debit costs one look-up an hour.
+/// seconds, and a debit costs one look-up an hour. A payment's expected end only lengthens it.
 fn wait_for(cx: &Context, invoice: &Invoice, state: &OwnChargeState) -> Option<u64> {
     let poll_since = |since: Option<WallTime>| {
         let age_ms = since.map_or(0, |since| since.ms_until(cx.wall_earliest()));
@@ -57,7 +70,10 @@ fn wait_for(cx: &Context, invoice: &Invoice, state: &OwnChargeState) -> Option<u
         }
         OwnChargeState::Pending { payment, .. } => {
             let pending = invoice.tracked(payment).and_then(|known| known.pending);
-            Some(poll_since(pending.map(|pending| pending.since)))
+            let expected_in_ms = pending
+                .filter(|_| cx.has(Addition::DueInvoices))
+                .map_or(0, |pending| expected_in_ms(cx, &pending));
+            Some(poll_since(pending.map(|pending| pending.since)).max(expected_in_ms))
         }
         OwnChargeState::OutcomeUnknown { look_up_in_ms, .. } => {
             let poll_ms = poll_since(invoice.unresolved_attempt().and_then(Attempt::began_at));

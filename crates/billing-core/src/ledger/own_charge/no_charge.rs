@@ -2,6 +2,7 @@
 //! a person has ended it, and a holder's late report shows that it may have charged after all.
 
 use billing_leases::{Attempt, Proof};
+use billing_types::limits::{DAY_MS, OWN_DECLINE_WAITS_DAYS};
 use billing_types::{
     Addition, AttemptNumber, AttemptState, AuditEvent, Evidence, FencingToken, OwnRetry,
     Resolution, RetryInMs, ReviewReason,
@@ -19,6 +20,9 @@ pub(super) fn next_after_decline(cx: &Context, invoice: &Invoice, retry: OwnRetr
         _ if invoice.retries + 1 >= config.retries_max => None,
         OwnRetry::Never => None,
         OwnRetry::After(wait) => Some(wait),
+        OwnRetry::Schedule => OWN_DECLINE_WAITS_DAYS
+            .get(invoice.retries as usize)
+            .map(|days| RetryInMs::nearest(days * DAY_MS)),
         OwnRetry::BackOff => Some(RetryInMs::nearest(backoff_ms(
             config.retry_backoff_ms_min,
             config.retry_backoff_ms_max,

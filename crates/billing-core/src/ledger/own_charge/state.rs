@@ -11,7 +11,7 @@ use super::invoice::versions::{follow_version, reply_with};
 use crate::ledger::attempt::{
     check_own_charges_allowed, own_key, own_look_up_in_ms, reopen_invoice, review_if_unanswered,
 };
-use crate::ledger::collection::own_due_at;
+use crate::ledger::collection::{is_paid_in_review, own_due_at};
 use crate::ledger::lease::lease_view;
 use crate::ledger::money::{has_open_news, needs_review};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase};
@@ -89,7 +89,7 @@ pub(crate) fn own_refusal(
     }
     match invoice.phase {
         Phase::Paid => Some(paid_state(invoice)),
-        Phase::Review(_) if invoice.account().is_above_lower_total() => Some(paid_state(invoice)),
+        Phase::Review(_) if is_paid_in_review(invoice) => Some(paid_state(invoice)),
         Phase::Cancelled => Some(OwnChargeState::Cancelled),
         Phase::Ready if !is_stopped && !invoice.asks_about_look_up() => own_wait(cx, invoice),
         Phase::Ready | Phase::Failed | Phase::Review(_) => Some(OwnChargeState::NeedsPerson {

@@ -6,8 +6,8 @@ use billing_leases::Attempt;
 use billing_types::event_view::EventInvoiceView;
 use billing_types::own_charge::BeginRefusal;
 use billing_types::{
-    BeginOwnCharge, EntryKind, FactKind, IdempotencyKey, InvoiceId, LookUpProof, LostEntries,
-    OwnInvoiceView, Reference, Rejection, UnpaidCause, WallTime,
+    BeginOwnCharge, EntryKind, FactKind, FencingToken, IdempotencyKey, InvoiceId, LookUpProof,
+    LostEntries, OwnInvoiceView, Reference, Rejection, UnpaidCause, WallTime,
 };
 
 use crate::ledger::Ledger;
@@ -108,7 +108,7 @@ impl Ledger {
             return is_new.then_some(Candidate::Fresh);
         };
         if own_refusal(&self.cx, invoice, begin.token(), false).is_some()
-            || invoice.balance().due != begin.amount.get()
+            || invoice.balance().due > begin.amount.get()
         {
             return None;
         }
@@ -122,6 +122,20 @@ impl Ledger {
         } else {
             Candidate::Fresh
         })
+    }
+
+    /// Whether this token's lease has ended while its attempt has neither an outcome nor a pending
+    /// payment.
+    #[must_use]
+    pub fn has_left_no_outcome(&self, key: &IdempotencyKey, token: FencingToken) -> bool {
+        self.invoices
+            .get_plain(&key.invoice)
+            .is_some_and(|invoice| {
+                let open = invoice.unresolved_attempt();
+                open.is_some_and(|attempt| attempt.number == key.number)
+                    && invoice.awaited_payment().is_none()
+                    && invoice.check_token(token).is_err()
+            })
     }
 
     /// Returns the audit records that a new leader must search for own payments, if there are any.

@@ -33,6 +33,7 @@ impl Invoice {
     pub(crate) fn restart_schedule(&mut self, now: ClusterTime) {
         self.retries = 0;
         self.next_try = now;
+        self.extension.failed_debits = None;
         self.extension.early_attempts = None;
         self.extension.recent_declines = None;
         self.forget_lost_attempts();

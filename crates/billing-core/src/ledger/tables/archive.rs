@@ -8,9 +8,10 @@
 
 use std::sync::{Arc, OnceLock};
 
+use billing_types::limits::{CHECK_AWAITED_MS, DAY_MS, IN_FLIGHT_MS_MAX};
 use billing_types::{
     Addition, ArchivedRecord, ClusterTime, Command, InvoiceId, InvoiceStatus, Rejection, Reply,
-    WithRecords, invalid, rule,
+    WallTime, WithRecords, invalid, rule,
 };
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +30,9 @@ pub const ARCHIVED_PER_ENTRY_MAX: usize = 256;
 /// A million records take a minute on a busy cluster, and a thousand log entries on a quiet one.
 /// All at once would fill each node's queue for its archive, and hold up the log.
 const EXCESS_AUDIT_CHUNK_EVERY_MS: u64 = 50;
+
+/// This long after a day has begun, no invoice that was archived on that day needs a check.
+const CHECKS_END_MS: u64 = DAY_MS + IN_FLIGHT_MS_MAX + CHECK_AWAITED_MS;
 
 /// A key has the first 88 bits of the id's hash and then the record's number. Among 100 million
 /// invoices, two have the same 88 bits with a probability of 1 in 10^10.
@@ -150,6 +154,21 @@ impl Archive {
     }
 }
 
+/// Notes the first record that is archived on a day, so that a new leader need not read the whole
+/// archive for the checks that are due.
+fn note_archive_day(cx: &mut Context, number: u64) {
+    if !cx.has(Addition::DueInvoices) || cx.extension.last_begin_at.is_none() {
+        return;
+    }
+    let wall = cx.wall_earliest();
+    let days = cx.extension.archive_days.get_or_insert_default();
+    let is_today = |(day, _): &(WallTime, u64)| (*day..day.plus(DAY_MS)).contains(&wall);
+    if !days.iter().any(is_today) {
+        days.retain(|(day, _)| day.0.abs_diff(wall.0) < CHECKS_END_MS);
+        days.push((WallTime(wall.0 - wall.0 % DAY_MS), number));
+    }
+}
+
 impl ArchivedInvoice {
     /// Reads a record that was stored. None: these bytes are no archived record.
     #[must_use]
@@ -262,6 +281,7 @@ impl Ledger {
                 Some((_, number)) if !is_stale => *number,
                 Some(_) | None => {
                     self.archive.totals.last += 1;
+                    note_archive_day(&mut self.cx, self.archive.totals.last);
                     self.work.archived.push(ArchivedInvoice {
                         number: self.archive.totals.last,
                         invoice: id.clone(),
@@ -287,6 +307,21 @@ impl Ledger {
     #[must_use]
     pub fn archive_last(&self) -> u64 {
         self.archive.totals.last
+    }
+
+    /// Returns the numbers of the archived records that are new enough to need a check, in order.
+    /// Reads all keys if there are any.
+    #[must_use]
+    pub fn records_to_check(&self) -> Vec<u64> {
+        let wall = self.cx.wall_earliest();
+        let mut days = self.cx.extension.archive_days.iter().flatten();
+        let Some((_, first)) = days.find(|(day, _)| day.ms_until(wall) < CHECKS_END_MS) else {
+            return Vec::new();
+        };
+        let all = self.archive.keys().map(|key| (key & NUMBER_MASK) as u64);
+        let mut numbers: Vec<u64> = all.filter(|number| number >= first).collect();
+        numbers.sort_unstable();
+        numbers
     }
 
     /// Returns the record numbers from 1 to `last` that belong to no archived invoice. The invoice

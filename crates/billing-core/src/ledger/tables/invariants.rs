@@ -243,7 +243,9 @@ fn check_balance(invoice: &Invoice) -> Result<(), Broken> {
         (Phase::Paid | Phase::Cancelled | Phase::Failed, Some(_)) => false,
         (Phase::Paid, None) => {
             let has_other_money = invoice.extension.books.is_some() && balance.paid > 0;
-            needs_no_review && balance.due == 0 && (!invoice.charges.is_empty() || has_other_money)
+            let has_money = !invoice.charges.is_empty() || has_other_money;
+            let is_paid = has_money || invoice.account().book.has_been_free();
+            needs_no_review && balance.due == 0 && is_paid
         }
         (Phase::Cancelled, None) => needs_no_review && balance.due == 0,
         (Phase::Ready | Phase::Failed, None) => {

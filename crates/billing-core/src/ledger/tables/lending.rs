@@ -169,6 +169,10 @@ impl Ledger {
             if self.cx.has(Addition::Collection) && !invoice.is_lease_only() {
                 self.work.changed_debts.push(invoice.id.clone());
             }
+            let is_noted = self.work.changed_own.last() == Some(&invoice.id);
+            if changed.is_some() && invoice.has_own_charges() && !is_noted {
+                self.work.changed_own.push(invoice.id.clone());
+            }
             if changed.is_some() && !invoice.stale {
                 invoice.stale = true;
                 self.stale.push(invoice.id.clone());

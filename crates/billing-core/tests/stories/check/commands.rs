@@ -428,7 +428,10 @@ fn awaited(words: &[&str]) -> Awaited {
 }
 
 pub(super) fn amount(text: &str) -> AmountMinor {
-    AmountMinor::new(text.parse().unwrap()).unwrap()
+    match text {
+        "zero" => AmountMinor::ZERO,
+        _ => AmountMinor::new(text.parse().unwrap()).unwrap(),
+    }
 }
 
 pub(super) fn submission(words: &[&str]) -> SubmitInvoice {

@@ -7,6 +7,7 @@ impl Play {
     /// Reads `asks inv-7 of 80 charging 50 keys 1h`. `again` repeats the caller's last request id
     /// and says so, and `unmarked` does not say so. `looks 5min` states a look-up with that time in
     /// flight, `reference` that the caller sends the reference, and `via psp` its provider.
+    /// `at most 50` stands in place of `charging 50`.
     pub(super) fn begin_own(&mut self, who: &str, words: &[&str], token: FencingToken) -> Command {
         let debt = submission(words);
         let time = |word: &str, default_ms: u64| after(words, word).map_or(default_ms, ms);
@@ -32,7 +33,9 @@ impl Play {
             customer: debt.customer,
             total: debt.amount,
             currency: debt.currency,
-            amount: after(words, "charging").map_or(debt.amount, amount),
+            amount: after(words, "charging")
+                .or(after(words, "most"))
+                .map_or(debt.amount, amount),
             request: RequestId::new(*self.request_of(who, is_new).as_bytes()),
             is_repeat,
             lease,
@@ -42,7 +45,14 @@ impl Play {
                 keys_honoured: after(words, "keys").map(|life| ValidForMs::new(ms(life)).unwrap()),
             },
         };
-        if let Some(provider) = after(words, "via") {
+        if words.contains(&"most") || begin.total == AmountMinor::ZERO {
+            Command::BeginOwn(Box::new(BeginOwn {
+                attempt: BeginOwnAttempt { begin, caller },
+                provider: after(words, "via").map(|name| ProviderId::new(name).unwrap()),
+                admission: Admission::Open,
+                is_at_most: words.contains(&"most"),
+            }))
+        } else if let Some(provider) = after(words, "via") {
             Command::BeginAtProvider(Box::new(BeginAtProvider {
                 attempt: BeginOwnAttempt { begin, caller },
                 provider: ProviderId::new(provider).unwrap(),
@@ -80,6 +90,7 @@ pub(super) fn finish(words: &[&str], token: FencingToken) -> Command {
     let retry = match wait {
         _ if words.contains(&"never") => OwnRetry::Never,
         Some(wait) => OwnRetry::After(wait),
+        None if words.contains(&"scheduled") => OwnRetry::Schedule,
         None => OwnRetry::BackOff,
     };
     let outcome = match words[2] {
@@ -143,7 +154,8 @@ pub(super) fn permission_in_words(permission: &OwnPermission, token: u64) -> Str
 
 pub(super) fn state_in_words(state: &OwnChargeState) -> String {
     match state {
-        OwnChargeState::Paid { payment } => format!("paid by {}", payment.as_ref().unwrap()),
+        OwnChargeState::Paid { payment: Some(id) } => format!("paid by {id}"),
+        OwnChargeState::Paid { payment: None } => "paid".into(),
         OwnChargeState::Held { holder, .. } => format!("held by {holder}"),
         OwnChargeState::NotBefore { wait_ms } => format!("not before {wait_ms} ms"),
         OwnChargeState::OutcomeUnknown {

@@ -1,9 +1,10 @@
 //! Reads an application's changes of its invoice, and puts their answers into words.
 
-use super::commands::amount;
+use super::commands::{amount, submission};
 use super::*;
 
-/// Reads `changes inv-7` with `cancel`, `retry card-2`, `transfer T1 of 30` or `credit C1 of 30`.
+/// Reads `changes inv-7` with `cancel`, `retry card-2`, `retry fee of 5`, `transfer T1 of 30`,
+/// `credit C1 of 30` or `submit of 80 version 2 due 1d via psp`.
 pub(super) fn change(words: &[&str]) -> Command {
     let id = || Reference::new(words[3]).unwrap();
     let entry = || OwnEntry {
@@ -14,7 +15,26 @@ pub(super) fn change(words: &[&str]) -> Command {
     };
     let change = match words[2] {
         "cancel" => OwnChange::Cancel { reason: None },
-        "retry" => OwnChange::Retry { id: id() },
+        "retry" => match after(words, "of") {
+            Some(sum) => OwnChange::ChargeRise {
+                id: id(),
+                amount: amount(sum),
+            },
+            None => OwnChange::Retry { id: id() },
+        },
+        "submit" => {
+            let debt = submission(words);
+            OwnChange::Submit(Box::new(OwnSubmission {
+                debt: OwnDebt {
+                    customer: debt.customer,
+                    total: debt.amount,
+                    currency: debt.currency,
+                },
+                version: after(words, "version").map(|number| number.parse().unwrap()),
+                due_at: debt.due_at,
+                provider: after(words, "via").map(|name| ProviderId::new(name).unwrap()),
+            }))
+        }
         "transfer" => OwnChange::Transfer(entry()),
         "credit" => OwnChange::CreditNote(entry()),
         other => panic!("unknown change: {other}"),

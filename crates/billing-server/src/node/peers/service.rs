@@ -22,6 +22,7 @@ use crate::node::membership::changes::MembershipChanges;
 use crate::node::membership::removal::RemovalWatch;
 use crate::node::membership::rules::ChangeAnswer;
 use crate::node::raft_node::until_true;
+use crate::node::read::due::Due;
 use crate::node::read::linearizable;
 use crate::node::status::Receiving;
 use crate::node::write::forward;
@@ -45,6 +46,7 @@ const COMPRESSES_ARCHIVE: &str = "billing-compresses-archive";
 pub(crate) struct PeerService {
     pub peers: Arc<Peers>,
     pub archivist: Archivist,
+    pub due: Arc<Due>,
     pub changes: Arc<MembershipChanges>,
     pub proposals: ProposalQueue,
     pub removal: Arc<RemovalWatch>,
@@ -339,6 +341,13 @@ impl RaftService for PeerService {
     async fn read_index(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         self.check_caller(&request).await?;
         linearizable::serve(&self.peers.node).await
+    }
+
+    async fn take_due(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
+        self.check_caller(&request).await?;
+        let wanted = body("due request", request.get_ref())?;
+        let taken = self.due.take_here(&wanted).await;
+        Ok(Response::new(payload("due invoices", &taken)?))
     }
 }
 

@@ -3,14 +3,15 @@
 
 use billing_types::limits::OWN_RETRIES_MAX;
 use billing_types::{
-    Awaited, CancelDebt, CancelInvoice, EntryKind, Evidence, OwnChange, OwnEntry, OwnInvoiceView,
-    Owner, RecordEntry, Reference, Rejection, RetryInvoice, ReviewReason, invalid, rule,
+    AmountMinor, Awaited, CancelDebt, CancelInvoice, EntryKind, Evidence, OwnChange, OwnEntry,
+    OwnInvoiceView, Owner, PersonReason, RecordEntry, Reference, Rejection, RetryInvoice,
+    ReviewReason, invalid, rule,
 };
 
 use super::versions::follow_version;
-use super::waivers::was_reopened;
+use super::waivers::{reopen, was_reopened};
 use crate::digest::{Tag, digest};
-use crate::ledger::collection::{Note, needs_person, store_note};
+use crate::ledger::collection::{Note, needs_person, open_matter, store_note};
 use crate::ledger::money::{cancel_debt, check_news_recorded, record_early, retry_invoice};
 use crate::ledger::own_charge::next_call::with_next_call;
 use crate::ledger::own_charge::no_charge::await_next_call;
@@ -28,6 +29,9 @@ pub(crate) fn apply_change(
     match change {
         OwnChange::Cancel { reason } => cancel_own(cx, invoice, reason.clone()),
         OwnChange::Retry { id } => retry_own(cx, invoice, id),
+        OwnChange::ChargeRise { id, amount } => charge_rise(cx, invoice, id, *amount),
+        // `apply/own_charge.rs` takes its steps, between which other invoices may change.
+        OwnChange::Submit(_) => Ok(()),
         OwnChange::Transfer(entry) => record_own(cx, invoice, entry, EntryKind::Transfer),
         OwnChange::CreditNote(entry) => record_own(cx, invoice, entry, EntryKind::CreditNote),
     }
@@ -75,18 +79,9 @@ fn retry_own(
     invoice: &mut InvoiceHandle,
     id: &Reference,
 ) -> Result<(), Rejection> {
-    invoice.check_is_invoice()?;
-    let digest = digest(Tag::RetryId, id, &mut cx.scratch) as u64;
-    let known = invoice.extension.retry_ids.as_deref().unwrap_or_default();
-    if known.contains(&digest) && rule!(RetryCountsOnce) {
+    let Some(digest) = new_retry_id(cx, invoice, id)? else {
         return Ok(());
-    }
-    if known.len() >= OWN_RETRIES_MAX {
-        let bound = format!(
-            "that of an invoice with fewer than {OWN_RETRIES_MAX} retries by its application"
-        );
-        return Err(invalid("invoice_id", bound));
-    }
+    };
     // The ledger may lack payments or a won dispute, or an operator may be correcting a mistake.
     let is_for_operator = invoice.asks_about_look_up()
         || check_news_recorded(invoice).is_err()
@@ -103,10 +98,68 @@ fn retry_own(
             store_note(cx, invoice, Note::Retry);
         }
     }
+    keep_retry_id(invoice, digest);
+    Ok(())
+}
+
+/// Makes the open sum of a paid invoice due, if only a higher total has caused it. Any other open
+/// sum is for a person. For example, a fee raises 49 to 54 after the payment, and 5 become due.
+fn charge_rise(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    id: &Reference,
+    amount: AmountMinor,
+) -> Result<(), Rejection> {
+    let Some(digest) = new_retry_id(cx, invoice, id)? else {
+        return Ok(());
+    };
+    let account = invoice.account();
+    let open = account.sums.uncollected();
+    let is_rise = invoice.phase == Phase::Paid
+        && open > 0
+        && account.book.cancellation.is_none()
+        && account.is_open_by_rise()
+        && account.unexplained_refunds(&invoice.journal()).is_empty()
+        && invoice.next_debt().is_none()
+        && open_matter(invoice) == Some(PersonReason::InvoiceChanged);
+    if !is_rise {
+        let bound = "that of a paid invoice that only a higher total has left with an open sum";
+        return Err(invalid("invoice_id", bound));
+    }
+    if amount.get() != open {
+        return Err(invalid("amount_minor", format!("{open}, which is open")));
+    }
+    let reason = Evidence::new(&format!("its application has asked, for {id}")).ok();
+    reopen(cx, invoice, amount, reason)?;
+    keep_retry_id(invoice, digest);
+    Ok(())
+}
+
+/// Returns the digest of a retry's id, or None if the invoice has had that id.
+fn new_retry_id(
+    cx: &mut Context,
+    invoice: &InvoiceHandle,
+    id: &Reference,
+) -> Result<Option<u64>, Rejection> {
+    invoice.check_is_invoice()?;
+    let digest = digest(Tag::RetryId, id, &mut cx.scratch) as u64;
+    let known = invoice.extension.retry_ids.as_deref().unwrap_or_default();
+    if known.contains(&digest) && rule!(RetryCountsOnce) {
+        return Ok(None);
+    }
+    if known.len() >= OWN_RETRIES_MAX {
+        let bound = format!(
+            "that of an invoice with fewer than {OWN_RETRIES_MAX} retries by its application"
+        );
+        return Err(invalid("invoice_id", bound));
+    }
+    Ok(Some(digest))
+}
+
+fn keep_retry_id(invoice: &mut InvoiceHandle, digest: u64) {
     let known = invoice.change().extension.retry_ids.get_or_insert_default();
     known.reserve_exact(1);
     known.push(digest);
-    Ok(())
 }
 
 fn record_own(

@@ -8,6 +8,7 @@
 pub(super) mod changes;
 pub(super) mod confirmations;
 pub(super) mod events;
+pub(super) mod schedule;
 pub(super) mod versions;
 pub(super) mod view;
 pub(super) mod waivers;

@@ -1,7 +1,7 @@
 //! Records that an own payment is pending or has failed, and ends the attempt of a failed one.
 
 use billing_leases::{Attempt, Decline, Proof};
-use billing_types::limits::{OTHER_PAYMENT_AWAITED_MS, TRACKED_PAYMENTS_MAX};
+use billing_types::limits::{DEBIT_REPEATS_MAX, OTHER_PAYMENT_AWAITED_MS, TRACKED_PAYMENTS_MAX};
 use billing_types::own_payment::Pending;
 use billing_types::{
     Addition, AuditEvent, Currency, Detail, Doubt, FencingToken, Finality, OwnRetry,
@@ -238,7 +238,7 @@ fn decline_attempt(
     payment: &Reference,
     failure: &PaymentFailure,
 ) {
-    let next = next_after_decline(cx, invoice, failure.retry);
+    let next = next_after_failure(cx, invoice, payment, failure);
     let decline = Decline {
         code: failure.code.clone(),
         retryable: next.retry_in.is_some(),
@@ -259,6 +259,34 @@ fn decline_attempt(
     }
 }
 
+/// Counts the failure of a pending payment, and returns when an attempt may follow, if at all. Banks
+/// allow only two repeats of a debit. A payment that the customer has begun at the checkout is no
+/// attempt, and so uses up none.
+fn next_after_failure(
+    cx: &Context,
+    invoice: &mut InvoiceHandle,
+    payment: &Reference,
+    failure: &PaymentFailure,
+) -> NextAttempt {
+    let mut next = next_after_decline(cx, invoice, failure.retry);
+    if !cx.has(Addition::DueInvoices) {
+        return next;
+    }
+    if attempt_of(invoice, payment).is_none() {
+        if let OwnRetry::After(wait) = failure.retry {
+            next.retry_in = Some(wait);
+        }
+        next.counted = false;
+        return next;
+    }
+    let failed = invoice.change().extension.failed_debits.get_or_insert(0);
+    *failed += 1;
+    if *failed as usize > DEBIT_REPEATS_MAX {
+        next.retry_in = None;
+    }
+    next
+}
+
 /// Whether no request of the attempt can have made, or still make, a second payment.
 fn is_only_payment(cx: &Context, attempt: &Attempt) -> bool {
     !attempt.has_had_other_holders()
@@ -275,9 +303,9 @@ fn decline_without_attempt(
     payment: &Reference,
     failure: &PaymentFailure,
 ) {
-    let next = next_after_decline(cx, invoice, failure.retry);
+    let next = next_after_failure(cx, invoice, payment, failure);
     note_failure(cx, invoice, payment, failure, next, true);
-    invoice.change().count_failure(true);
+    invoice.change().count_failure(next.counted);
     match next.retry_in {
         Some(wait) => {
             let changed = invoice.change();

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use billing_leases::Attempt;
+use billing_types::limits::ALL_PROVIDERS;
 use billing_types::own_charge::RunningHolder;
 use billing_types::{
     AccountId, AcquireLease, Addition, Admission, AttemptState, BeginCharge, ClusterTime,
-    FencingToken, InvoiceStatus, OwnChargeState, OwnLease, OwnPermission, OwnTimes, Rejection,
-    Reply, Requester, ReviewReason, Terms, TtlMs, ValidForMs, WaitMs, WallTime, rule,
+    FencingToken, InvoiceStatus, OwnChargeState, OwnLease, OwnPermission, OwnTimes, ProviderId,
+    Rejection, Reply, Requester, ReviewReason, Terms, TtlMs, ValidForMs, WaitMs, WallTime, rule,
 };
 
 use super::look_up::{awaits_look_up, take_callers_terms};
@@ -37,6 +38,7 @@ pub(crate) fn answer_without_new_permission(
         return Ok(Some(grant_begin(cx, invoice, begin, permission)));
     }
     take_callers_terms(cx, invoice, begin);
+    take_callers_provider(cx, invoice, begin);
     review_if_key_has_expired(cx, invoice);
     if let Some(state) = refusal_of_caller(cx, invoice, begin) {
         let state = with_ticket(cx, invoice, begin, state);
@@ -108,7 +110,8 @@ pub(crate) fn permit(
         }
     }
     if cx.has(Addition::ProvenLookUps) {
-        *invoice.attempt_extension().provider = Some(begin.provider_name().cloned());
+        *invoice.attempt_extension().provider = Some(begin.provider.cloned());
+        take_callers_provider(cx, invoice, begin);
         invoice.change().extension.answered_ticket = None;
     }
     let holder = RunningHolder {
@@ -122,6 +125,18 @@ pub(crate) fn permit(
     slot.add_holder(holder, continued_until, follows_holders);
     let permission = own_permission(cx, invoice).ok_or_else(|| held_by_other(cx, invoice))?;
     Ok(grant_begin(cx, invoice, begin, permission))
+}
+
+/// Gives an invoice without a named provider that of its caller. Only a submission replaces a name,
+/// because a caller may turn to a second provider for one attempt.
+fn take_callers_provider(cx: &Context, invoice: &mut InvoiceHandle, begin: &Begin<'_>) {
+    let is_new = match &invoice.extension.provider {
+        None => true,
+        Some(known) => known.is_none() && begin.provider.is_some(),
+    };
+    if is_new && cx.has(Addition::DueInvoices) && invoice.has_own_charges() {
+        invoice.change().extension.provider = Some(begin.provider.cloned());
+    }
 }
 
 /// Whether this request repeats the Begin that has got the newest permission.
@@ -178,14 +193,16 @@ fn refusal_of_provider(
     invoice: &Invoice,
     begin: &Begin<'_>,
 ) -> Option<OwnChargeState> {
-    let (provider, admission) = begin.provider?;
-    if let Err(why) = check_not_paused(cx, provider) {
+    if let Some(Err(why)) = begin.provider.map(|name| check_not_paused(cx, name)) {
         return Some(OwnChargeState::Paused(why));
     }
-    match admission {
+    match begin.admission {
         Admission::Withheld { wait_ms } if invoice.unresolved_attempt().is_none() => {
             Some(OwnChargeState::Withheld {
-                provider: provider.clone(),
+                provider: begin
+                    .provider
+                    .cloned()
+                    .or(ProviderId::new(ALL_PROVIDERS).ok())?,
                 wait_ms,
             })
         }
@@ -211,7 +228,7 @@ fn can_send_key_again(cx: &Context, invoice: &Invoice, begin: &Begin<'_>) -> boo
     keys_honoured(&begin.times).is_some()
         && invoice.unresolved_attempt().is_some_and(|attempt| {
             attempt.has_setting_of(begin.caller)
-                && !attempt.is_at_other_provider(begin.provider_name())
+                && !attempt.is_at_other_provider(begin.provider)
                 && !awaits_look_up(cx, attempt, begin.caller)
         })
 }

@@ -1,15 +1,15 @@
-//! States the debt of a Begin, or compares it with the recorded one.
+//! States the debt of a Begin or a submission, or compares it with the recorded one.
 
 use billing_types::{
-    Addition, FencingToken, OwnChargeState, OwnDebt, Owner, Priority, Rejection, Reply, StateDebt,
-    invalid, rule,
+    Addition, AmountMinor, FencingToken, OwnChargeState, OwnDebt, OwnSubmission, Owner, Priority,
+    Rejection, Reply, StateDebt, invalid, rule,
 };
 
 use super::refusals::{
     check_own_lease, note_answer_to_begin, refusal_of_other_payer, refuse_begin,
 };
 use super::request::Begin;
-use crate::ledger::money::state_debt;
+use crate::ledger::money::{MoneyChangeCause, change_money, state_debt};
 use crate::ledger::own_charge::invoice::versions::with_total;
 use crate::ledger::own_charge::state::{check_not_for_workers, own_refusal, own_state};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, submission_of};
@@ -39,11 +39,11 @@ pub(crate) fn take_debt(
     begin: &Begin<'_>,
 ) -> Result<Option<Reply>, Rejection> {
     check_not_for_workers(invoice)?;
-    match standing_of(invoice, begin) {
+    match standing_of(invoice, &begin.debt, begin.caller.version) {
         Standing::Current => {}
         Standing::New => {
             check_own_lease(cx, invoice, begin)?;
-            state_own_debt(cx, invoice, begin)?;
+            state_own_debt(cx, invoice, &begin.debt)?;
         }
         Standing::Higher => check_own_lease(cx, invoice, begin)?,
         Standing::Outdated(highest) => {
@@ -51,7 +51,7 @@ pub(crate) fn take_debt(
             return Ok(Some(refuse_begin(cx, invoice, begin, state)));
         }
         Standing::Other(expected) => {
-            let state = match refusal_of_other_payer(cx, invoice, begin) {
+            let state = match refusal_of_other_payer(cx, invoice, &begin.debt) {
                 Some(refusal) => refusal,
                 None => other_debt_state(cx, invoice, &expected, &begin.debt)?,
             };
@@ -62,19 +62,39 @@ pub(crate) fn take_debt(
     Ok(None)
 }
 
-/// Compares a Begin with the recorded debt. Only an invoice of the application is corrected,
+/// Like [`take_debt`], for a submission. Returns whether its version is the highest. Refuses another
+/// debt under that version.
+pub(crate) fn take_submitted_debt(
+    cx: &mut Context,
+    invoice: &mut InvoiceHandle,
+    submission: &OwnSubmission,
+) -> Result<bool, Rejection> {
+    let debt = &submission.debt;
+    match standing_of(invoice, debt, submission.version) {
+        Standing::Current | Standing::Higher => {}
+        Standing::New => state_own_debt(cx, invoice, debt)?,
+        Standing::Outdated(_) => return Ok(false),
+        Standing::Other(expected) => {
+            let (field, bound) = difference(cx, invoice, &expected, debt);
+            return Err(invalid(field, bound));
+        }
+    }
+    Ok(true)
+}
+
+/// Compares a stated debt with the recorded one. Only an invoice of the application is corrected,
 /// because another system may use the same id for another debt.
-fn standing_of(invoice: &Invoice, begin: &Begin<'_>) -> Standing {
+fn standing_of(invoice: &Invoice, debt: &OwnDebt, version: Option<u64>) -> Standing {
     let Some(recorded) = invoice.debt() else {
         return Standing::New;
     };
     let highest = invoice.highest_version();
-    let expected = match (begin.caller.version, highest) {
+    let expected = match (version, highest) {
         (Some(version), Some(highest)) if version < highest && rule!(LowerVersionIsOutdated) => {
             return Standing::Outdated(highest);
         }
         (Some(version), _) if Some(version) != highest => {
-            if invoice.has_own_charges() || begin.debt == recorded {
+            if invoice.has_own_charges() || *debt == recorded {
                 return Standing::Higher;
             }
             recorded
@@ -82,7 +102,7 @@ fn standing_of(invoice: &Invoice, begin: &Begin<'_>) -> Standing {
         (Some(_), _) => invoice.next_debt().cloned().unwrap_or(recorded),
         (None, _) => recorded,
     };
-    if begin.debt == expected {
+    if *debt == expected {
         Standing::Current
     } else {
         Standing::Other(expected)
@@ -93,11 +113,15 @@ fn standing_of(invoice: &Invoice, begin: &Begin<'_>) -> Standing {
 fn state_own_debt(
     cx: &mut Context,
     invoice: &mut InvoiceHandle,
-    begin: &Begin<'_>,
+    debt: &OwnDebt,
 ) -> Result<(), Rejection> {
-    let submit = submission_of(begin.invoice, &begin.debt, Priority::default());
+    let submit = submission_of(&invoice.id, debt, Priority::default());
     state_debt(cx, invoice, &StateDebt::new(submit, Owner::Api))?;
     invoice.change().extension.own_charges = Some(());
+    if debt.total == AmountMinor::ZERO {
+        // The sum decides the status, and a new invoice has none yet.
+        change_money(cx, invoice, MoneyChangeCause::Other, |_, _| {});
+    }
     Ok(())
 }
 
@@ -123,16 +147,7 @@ fn other_debt_state(
     expected: &OwnDebt,
     stated: &OwnDebt,
 ) -> Result<OwnChargeState, Rejection> {
-    let (field, recorded) = if expected.total != stated.total {
-        ("total_minor", expected.total.to_string())
-    } else if expected.currency != stated.currency {
-        ("currency", expected.currency.to_string())
-    } else {
-        ("customer_id", expected.customer.to_string())
-    };
-    let way =
-        former_way_to_correct(cx, invoice, field).unwrap_or_else(|| way_to_correct(invoice, field));
-    let mut bound = format!("{recorded}, as recorded for invoice {}. {way}", invoice.id);
+    let (field, mut bound) = difference(cx, invoice, expected, stated);
     refuse_without_state(cx, field, &bound)?;
     let state = own_state(cx, invoice, false);
     match &state {
@@ -148,6 +163,28 @@ fn other_debt_state(
         why: invalid(field, bound),
         state: Box::new(with_total(invoice, state)),
     })
+}
+
+/// Returns the first field that differs, with its recorded value and the way to correct it.
+fn difference(
+    cx: &Context,
+    invoice: &Invoice,
+    expected: &OwnDebt,
+    stated: &OwnDebt,
+) -> (&'static str, String) {
+    let (field, recorded) = if expected.total != stated.total {
+        ("total_minor", expected.total.to_string())
+    } else if expected.currency != stated.currency {
+        ("currency", expected.currency.to_string())
+    } else {
+        ("customer_id", expected.customer.to_string())
+    };
+    let way =
+        former_way_to_correct(cx, invoice, field).unwrap_or_else(|| way_to_correct(invoice, field));
+    (
+        field,
+        format!("{recorded}, as recorded for invoice {}. {way}", invoice.id),
+    )
 }
 
 /// Tells the caller of a refused Begin how to correct this field of the debt.

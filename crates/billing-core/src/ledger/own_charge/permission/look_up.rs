@@ -34,7 +34,7 @@ pub(super) fn take_callers_terms(cx: &mut Context, invoice: &mut InvoiceHandle, 
     let number = attempt.number;
     let brings_look_up = attempt.can_be_looked_up_by(begin.caller)
         && !attempt.has_look_up()
-        && !attempt.is_at_other_provider(begin.provider_name());
+        && !attempt.is_at_other_provider(begin.provider);
     let in_flight_ms = begin.times.in_flight.get();
     let is_longer = begin.caller.states_in_flight
         && in_flight_ms > attempt.in_flight_ms()
@@ -47,7 +47,7 @@ pub(super) fn take_callers_terms(cx: &mut Context, invoice: &mut InvoiceHandle, 
     }
     let changed = invoice.change();
     if brings_provider && let Some(extension) = changed.slot.extension_mut(number) {
-        *extension.provider = Some(begin.provider_name().cloned());
+        *extension.provider = Some(begin.provider.cloned());
     }
     if brings_look_up && let Some(extension) = changed.slot.extension_mut(number) {
         *extension.has_look_up = Some(());

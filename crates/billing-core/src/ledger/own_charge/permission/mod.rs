@@ -8,10 +8,12 @@
 //! - `tickets.rs` asks for a look-up, `search.rs` takes its answer, and `found.rs` records each
 //!   status in it. `look_up.rs` decides what "no payment" proves, and `proof.rs` which look-up is
 //!   believed. See docs/internals/look-ups.md.
+//! - `due_call.rs` says when the next Begin would be of use.
 
 pub(super) mod begin;
 mod charged;
 pub(super) mod debt;
+pub(super) mod due_call;
 pub(super) mod finish;
 mod found;
 pub(super) mod look_up;

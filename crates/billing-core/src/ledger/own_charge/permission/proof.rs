@@ -1,6 +1,8 @@
 //! Keeps for each provider whether its look-up has found a payment, and says which payment a caller
 //! is to check. Records no money, and ends no attempt.
 
+use std::ops::Range;
+
 use billing_leases::{Attempt, Proof};
 use billing_types::limits::{CHECK_AWAITED_MS, LOOK_UP_PROOFS_MAX, MISSED_PAYMENTS_MAX};
 use billing_types::{
@@ -22,17 +24,30 @@ fn proof_of<'a>(cx: &'a Context, attempt: &Attempt) -> Option<&'a LookUpProof> {
     proofs.find(|proof| proof.provider == *provider)
 }
 
-/// Whether a look-up is to check the attempt's payment at the time `wall`: once after its time in
-/// flight, and again while it is missed.
+/// Whether a look-up is to check the attempt's payment at the time `wall`.
 pub(super) fn is_check_due(
     cx: &Context,
     invoice: &Invoice,
     attempt: &Attempt,
     wall: WallTime,
 ) -> bool {
+    time_of_check(cx, invoice, attempt).is_some_and(|time| time.contains(&wall))
+}
+
+/// Returns when a look-up is to check the attempt's payment: once after its time in flight, and
+/// again while it is missed.
+pub(super) fn time_of_check(
+    cx: &Context,
+    invoice: &Invoice,
+    attempt: &Attempt,
+) -> Option<Range<WallTime>> {
+    if !attempt.has_look_up() || !rule!(PaymentIsChecked) {
+        return None;
+    }
     if attempt.extension.was_checked.is_some() {
         let is_it = |(id, number): &(InvoiceId, _)| *id == invoice.id && *number == attempt.number;
-        return proof_of(cx, attempt).is_some_and(|proof| proof.missed.iter().any(is_it));
+        let is_missed = proof_of(cx, attempt)?.missed.iter().any(is_it);
+        return is_missed.then_some(WallTime(0)..WallTime(u64::MAX));
     }
     // A request that has got no answer from the provider may have paid too, while the search lagged.
     let was_lost = matches!(attempt.proof, Some(Proof::NoPayment { .. }));
@@ -44,10 +59,8 @@ pub(super) fn is_check_due(
     } else {
         recorded_at(invoice, attempt)
     };
-    let due_at = paid_at.map(|at| at.plus(attempt.in_flight_ms()));
-    attempt.has_look_up()
-        && due_at.is_some_and(|at| (at..at.plus(CHECK_AWAITED_MS)).contains(&wall))
-        && rule!(PaymentIsChecked)
+    let due_at = paid_at?.plus(attempt.in_flight_ms());
+    Some(due_at..due_at.plus(CHECK_AWAITED_MS))
 }
 
 /// Returns when the ledger heard of the attempt's payment, if that counts.

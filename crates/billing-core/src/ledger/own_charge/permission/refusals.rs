@@ -3,7 +3,8 @@
 
 use billing_types::own_charge::{BeginRefusal, RefusedBegins};
 use billing_types::{
-    Addition, OwnChargeState, OwnLease, OwnPermission, Rejection, Reply, RequestId, invalid, rule,
+    Addition, OwnChargeState, OwnDebt, OwnLease, OwnPermission, Rejection, Reply, RequestId,
+    invalid, rule,
 };
 
 use super::request::Begin;
@@ -74,7 +75,9 @@ fn hide_other_payers_payment(
     state: OwnChargeState,
 ) -> OwnChargeState {
     match state {
-        OwnChargeState::Paid { .. } => refusal_of_other_payer(cx, invoice, begin).unwrap_or(state),
+        OwnChargeState::Paid { .. } => {
+            refusal_of_other_payer(cx, invoice, &begin.debt).unwrap_or(state)
+        }
         _ => state,
     }
 }
@@ -83,11 +86,11 @@ fn hide_other_payers_payment(
 pub(super) fn refusal_of_other_payer(
     cx: &Context,
     invoice: &Invoice,
-    begin: &Begin<'_>,
+    debt: &OwnDebt,
 ) -> Option<OwnChargeState> {
-    let is_other = cx.has(Addition::OtherPayersRefused) && is_paid_by_other(invoice, &begin.debt);
+    let is_other = cx.has(Addition::OtherPayersRefused) && is_paid_by_other(invoice, debt);
     let paid = invoice.debt().filter(|_| is_other)?;
-    let (field, payer) = if paid.currency == begin.debt.currency {
+    let (field, payer) = if paid.currency == debt.currency {
         ("customer_id", paid.customer.to_string())
     } else {
         ("currency", paid.currency.to_string())

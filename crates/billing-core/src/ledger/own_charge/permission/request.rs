@@ -1,4 +1,4 @@
-//! The request of a Begin as one flat value. The log stores it as one of three nested commands.
+//! The request of a Begin as one flat value. The log stores it as one of four nested commands.
 
 use billing_types::{
     Admission, AmountMinor, BeginOwnCharge, FencingToken, InvoiceId, OwnCaller, OwnDebt, OwnLease,
@@ -18,16 +18,15 @@ pub(crate) struct Begin<'a> {
     pub lease: &'a OwnLease,
     pub times: OwnTimes,
     pub caller: OwnCaller,
-    /// The provider that the caller names, and whether the leader finds it down.
-    pub provider: Option<(&'a ProviderId, Admission)>,
+    pub provider: Option<&'a ProviderId>,
+    /// Whether the leader finds that provider down.
+    pub admission: Admission,
+    /// The caller also charges less than `amount`, if less is due.
+    pub is_at_most: bool,
 }
 
 impl<'a> Begin<'a> {
-    pub(crate) fn new(
-        begin: &'a BeginOwnCharge,
-        caller: OwnCaller,
-        provider: Option<(&'a ProviderId, Admission)>,
-    ) -> Self {
+    pub(crate) fn new(begin: &'a BeginOwnCharge, caller: OwnCaller) -> Self {
         Self {
             invoice: &begin.invoice,
             debt: OwnDebt {
@@ -41,12 +40,10 @@ impl<'a> Begin<'a> {
             lease: &begin.lease,
             times: begin.times,
             caller,
-            provider,
+            provider: None,
+            admission: Admission::Open,
+            is_at_most: false,
         }
-    }
-
-    pub(super) fn provider_name(&self) -> Option<&'a ProviderId> {
-        self.provider.map(|(name, _)| name)
     }
 
     /// Returns the token of the lease that the caller has acquired before, or NONE.

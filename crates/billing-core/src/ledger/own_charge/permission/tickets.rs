@@ -55,7 +55,7 @@ pub(super) fn with_ticket(
 
 /// Returns the number under which to ask about the pending payment. One that only a look-up has
 /// shown has no attempt, and may get no webhook either.
-fn number_of_pending(invoice: &Invoice) -> Option<AttemptNumber> {
+pub(super) fn number_of_pending(invoice: &Invoice) -> Option<AttemptNumber> {
     if let Some(attempt) = awaited_attempt(invoice) {
         return Some(attempt.number);
     }
@@ -72,7 +72,7 @@ fn number_to_check(cx: &Context, invoice: &Invoice, begin: &Begin<'_>) -> Option
             && search_of_attempt(attempt) == Some(search_of(begin))
     })?;
     // Another payer must hear nothing of this payment.
-    let is_payer = refusal_of_other_payer(cx, invoice, begin).is_none();
+    let is_payer = refusal_of_other_payer(cx, invoice, &begin.debt).is_none();
     is_payer.then_some(attempt.number)
 }
 
@@ -222,7 +222,7 @@ fn ticket_at(
 }
 
 fn search_of(begin: &Begin<'_>) -> u64 {
-    search_digest(begin.provider_name(), begin.caller.sends_reference)
+    search_digest(begin.provider, begin.caller.sends_reference)
 }
 
 /// Returns the `search` of the callers that can prove something about this attempt.

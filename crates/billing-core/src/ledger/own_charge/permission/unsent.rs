@@ -19,7 +19,7 @@ pub(super) fn kept_key(
         && attempt.extension.has_former_payer.is_none()
         && begin.times.keys_honoured.is_some()
         && attempt.has_setting_of(begin.caller)
-        && !attempt.is_at_other_provider(begin.provider_name())
+        && !attempt.is_at_other_provider(begin.provider)
         && invoice.amount_of_attempt(attempt) == Some(begin.amount);
     let is_in_time = !begin.caller.states_in_flight
         || is_key_honoured_after(cx, attempt, begin.times.in_flight.get());
