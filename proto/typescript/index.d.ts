@@ -4,7 +4,7 @@
 /** A whole number is the same id as its decimal string. */
 export type Id = string | number | bigint;
 
-/** A whole number in the currency's minor unit, such as cents: 1 to `Number.MAX_SAFE_INTEGER`. */
+/** A safe integer in the currency's minor unit, such as cents. Above zero, unless it says so. */
 export type Amount = number | bigint;
 
 export interface ClientOptions {
@@ -18,7 +18,7 @@ export interface ClientOptions {
   /**
    * Your name for the payment provider, the same in all instances: 1 to 64 printable ASCII
    * characters without spaces. The cluster then pauses new attempts during that provider's outage.
-   * Default: it notices no outage.
+   * Default: all clients without a name count as one provider.
    */
   provider?: string | undefined;
   /**
@@ -26,6 +26,12 @@ export interface ClientOptions {
    * has answered this client for so long. Default: 10,000.
    */
   timeoutMs?: number | undefined;
+  /**
+   * The most charges at once between the request for a permission and the end of `send`, because
+   * an outage leaves each of them unknown. Further calls wait in order, and `timeoutMs` does not
+   * count meanwhile. Default: 64.
+   */
+  maxSends?: number | undefined;
   /** The path of the CA's PEM file, which switches TLS on. */
   cacert?: string | undefined;
   /** The path of this client's certificate. It needs `key` and `cacert`. */
@@ -47,7 +53,7 @@ export interface CallOptions {
 
 /** The options of `chargeOnce`. */
 export interface ChargeRequest {
-  /** The whole invoice. */
+  /** The whole invoice. One of zero is paid at once. */
   totalMinor: Amount;
   /** The ISO 4217 code. */
   currency: string;
@@ -79,6 +85,12 @@ export interface ChargeRequest {
   version?: number | bigint | undefined;
   /** What to charge, which must be exactly what is due. Default: the total. */
   amountMinor?: Amount | undefined;
+  /**
+   * In place of `amountMinor`: the total, less the transfers and credit notes that your own code
+   * has booked. It may be zero or less. The permission is for what is due, if that is no more.
+   * Otherwise the reason is `other_amount`.
+   */
+  atMostMinor?: Amount | undefined;
   /** The name that operators see. Default: the client's. */
   holder?: Id | undefined;
   /** Your name for the payment provider that `send` calls. Default: the client's. */
@@ -96,6 +108,43 @@ export interface ChargeRequest {
    * or `Pending` then counts. No abort stops the report. For a deployment, use `drain` instead.
    */
   signal?: AbortSignal | undefined;
+}
+
+/** The options of `submitOwnInvoice`. */
+export interface SubmitRequest extends CallOptions {
+  /** The whole invoice. One of zero is paid at once. */
+  totalMinor: Amount;
+  /** The ISO 4217 code. */
+  currency: string;
+  customerId: Id;
+  /** As in `chargeOnce`. A lower one than the recorded one changes nothing. */
+  version?: number | bigint | undefined;
+  /**
+   * No attempt begins before this time: a `Date`, or Temporal's `Instant` or `ZonedDateTime`. Only
+   * a higher `version` moves it. Default: the recorded time, or else at once.
+   */
+  dueAt?: Date | { readonly epochMilliseconds: number } | undefined;
+  /** The provider whose `run` gets the invoice. Default: the client's. */
+  provider?: string | undefined;
+}
+
+export interface DueOptions extends CallOptions {
+  /** Only ids that begin with this text. */
+  prefix?: string | undefined;
+  /** The most ids to return: 1 to 1,000. Ask only for those you can begin now. Default: 100. */
+  limit?: number | undefined;
+  /**
+   * How long to wait while no invoice is due: at most 60,000. The client's `timeoutMs` counts from
+   * the end of this wait. Default: 0.
+   */
+  waitMs?: number | undefined;
+  /** Only the invoices of this provider. Default: the client's. */
+  provider?: string | undefined;
+}
+
+export interface RunOptions extends Pick<DueOptions, "prefix" | "provider"> {
+  /** The most handlers that run at once. Default: 16. */
+  maxHandlers?: number | undefined;
 }
 
 export interface NewsOptions extends CallOptions {
@@ -165,6 +214,25 @@ export class Client {
    */
   chargeOnce(invoiceId: Id, options: ChargeRequest): Promise<ChargeResult>;
   /**
+   * States or corrects an invoice, so that `run` gets it when it is due. Charges nothing, and is
+   * refused as `chargeOnce` is. A repeat changes nothing, so submit all open invoices each day.
+   */
+  submitOwnInvoice(invoiceId: Id, options: SubmitRequest): Promise<OwnInvoice>;
+  /**
+   * Calls `handler` with the id of each due invoice, but never twice at once with one id. The
+   * handler reads the invoice, and awaits `chargeOnce`. After its error, the id comes again.
+   *
+   * Resolves after `stop`, once its handlers have ended. It outlasts a cluster that is down or too
+   * old, and rejects for a wrong argument, another ledger or a refused token.
+   */
+  run(handler: (invoiceId: string) => unknown, options?: RunOptions): Promise<void>;
+  /**
+   * Returns the ids for which `chargeOnce` would be of use now, for a job queue of your own. An id
+   * without such a call comes again, at growing intervals. `close` ends a wait with
+   * `ClientStopped`.
+   */
+  dueInvoices(options?: DueOptions): Promise<string[]>;
+  /**
    * Records what a webhook says. Any process may send it, twice, late and in any order, also before
    * the invoice's first charge. After an error, let the provider repeat its webhook.
    */
@@ -196,8 +264,14 @@ export class Client {
   /**
    * Allows new attempts after a final decline or a return, and ends the wait after another decline.
    * `retryId` names the cause, such as the id of the new card. Each id counts once.
+   *
+   * With `amountMinor`, it makes the higher total of a paid invoice due, such as a late fee. That
+   * amount must be the whole open sum.
    */
-  retryOwnInvoice(invoiceId: Id, options: CallOptions & { retryId: Id }): Promise<OwnInvoice>;
+  retryOwnInvoice(
+    invoiceId: Id,
+    options: CallOptions & { retryId: Id; amountMinor?: Amount | undefined },
+  ): Promise<OwnInvoice>;
   /** Records money that the customer has paid another way. */
   recordOwnTransfer(invoiceId: Id, options: EntryOptions): Promise<OwnInvoice>;
   /** Lowers what the customer owes, by at most the unpaid rest and your goodwill refunds. */
@@ -219,12 +293,12 @@ export class Client {
   acquire(id: Id, options?: LeaseOptions): Promise<Lease>;
   /** Who holds the lease, or `undefined`. That may have changed when this returns. */
   holder(id: Id, options?: CallOptions): Promise<Holder | undefined>;
-  /** Lets no further `send` start, for good. Running charges, news and leases go on. */
+  /** Ends `run`, and lets no further `send` start, for good. Running work and news go on. */
   stop(): void;
   readonly isStopped: boolean;
   /**
-   * Stops the client, and waits for its running charges and their reports, by default without a
-   * limit. False: some still run after `timeoutMs`, or the caller is itself inside a charge.
+   * Stops the client, and waits for its handlers, charges and reports, by default without a
+   * limit. False: some still run after `timeoutMs`, or the caller is itself inside one.
    */
   drain(timeoutMs?: number): Promise<boolean>;
   /** Drains the client, and closes its connections. A held lease is lost at its next renewal. */
@@ -326,7 +400,7 @@ export interface RetryOptions {
   readonly never?: boolean | undefined;
 }
 
-/** The provider has refused, and has made no payment. Default wait: a minute, which doubles. */
+/** The provider has refused, and has made no payment. Default waits: 1, 1, 2, 2, 2, 3, 3 days. */
 export function Declined(code: Id, options?: RetryOptions): Declined;
 export interface Declined extends RetryOptions {
   readonly kind: "declined";
@@ -445,11 +519,11 @@ export interface Reversed {
 }
 
 export interface ChargeResult {
-  /** Whether the invoice is paid, by this call or earlier. */
+  /** Whether the invoice is paid or overpaid, by this call or earlier. */
   readonly isPaid: boolean;
   /**
-   * When to call again: in more than zero milliseconds, and in at most an hour. `undefined`: the
-   * invoice is paid or cancelled.
+   * When to call again, if you do not use `run`: in more than zero milliseconds, and in at most an
+   * hour. `undefined`: the invoice is paid or cancelled.
    */
   readonly callAgainInMs?: number | undefined;
   /**
@@ -506,7 +580,7 @@ export interface OwnInvoice {
   readonly invoiceId: string;
   /** What `chargeOnce` would get now. `not_before` without a wait stands for a permission. */
   readonly state: ChargeState;
-  /** Zero, with an empty currency and customer: no `chargeOnce` has stated the invoice yet. */
+  /** Zero, with an empty currency and customer: no call has stated the invoice yet. */
   readonly totalMinor: number;
   readonly currency: string;
   readonly customerId: string;
@@ -594,7 +668,7 @@ export interface EventInvoice {
   readonly status: string;
   readonly customerId: string;
   readonly currency: string;
-  /** Zero, with an empty currency and customer: no `chargeOnce` has stated the invoice yet. */
+  /** Zero, with an empty currency and customer: no call has stated the invoice yet. */
   readonly totalMinor: number;
   readonly version: number | undefined;
   readonly creditedMinor: number;

@@ -3,7 +3,7 @@
 "use strict";
 
 const { typeName } = require("./check.js");
-const { BillingdError, NotReported, Unavailable } = require("./errors.js");
+const { BillingdError, NotReported, Refused, Unavailable } = require("./errors.js");
 const { Lease } = require("./lease.js");
 const { NotSent, Unknown } = require("./outcomes.js");
 const { hasKind, isOutcome, reportOf } = require("./reports.js");
@@ -50,6 +50,7 @@ class Attempt {
     const { signal, running, lease } = this.#charge;
     try {
       signal?.throwIfAborted();
+      this.#refuseTooMuch();
       if (running.isStopped) {
         this.#outcome = NotSent("the client was stopped", SOON);
       } else if (
@@ -67,6 +68,15 @@ class Attempt {
       throw error;
     }
     return this.#report();
+  }
+
+  /** A node of version 0.8 does not know `atMostMinor`, and can permit the whole total. */
+  #refuseTooMuch() {
+    const { atMostMinor = Infinity } = this.#charge;
+    if (this.#granted.amount_minor <= atMostMinor) return;
+    this.#outcome = NotSent("the permission is above at_most_minor");
+    const why = "the cluster has ignored atMostMinor, so nothing was sent";
+    throw new Refused("UNIMPLEMENTED", `${why}: upgrade all its nodes to version 0.9 or later`);
   }
 
   async #send() {
@@ -156,6 +166,7 @@ class Attempt {
   async #report() {
     const { nodes, lease, warn, reportForMs } = this.#charge;
     const { key, token, amount_minor } = this.#granted;
+    this.#charge.releaseSend();
     if (lease) Lease.endByReport(lease);
     const hasReadWrongName = this.#hasReadWrongName();
     if (hasReadWrongName) {

@@ -44,6 +44,7 @@ async function beginOnce(charge) {
     currency: charge.currency,
     customer_id: charge.customerId,
     amount_minor: charge.amountMinor,
+    at_most_minor: charge.atMostMinor,
     version: charge.version,
     holder: charge.holder,
     provider: charge.provider,

@@ -29,7 +29,8 @@ async function chargeOnce(charge) {
       const { outcome, state } = await new Attempt(charge, granted, sentAt).run();
       const isEnding = charge.running.isStopped || charge.signal?.aborted;
       const mayCheck = state.look_up_ticket && !isEnding;
-      return resultOf(outcome, mayCheck ? await checkPayment(charge, state) : state);
+      const permitted = { ...charge, amountMinor: granted.amount_minor };
+      return resultOf(outcome, mayCheck ? await checkPayment(permitted, state) : state);
     }
     if (!refusal.look_up_ticket || lookUps >= LOOK_UPS_MAX) return resultOf(undefined, refusal);
     if (OPEN_REASONS.includes(refusal.reason)) {
@@ -80,7 +81,8 @@ async function checkPayment(charge, asked) {
 async function lookUp(charge, asked, pendingId) {
   const { nodes, signal, warn } = charge;
   const found = await charge.lookUp?.(question(charge, asked, pendingId));
-  const answer = answerFields(found, charge.amountMinor ?? charge.totalMinor, warn);
+  const askedMinor = charge.amountMinor ?? charge.atMostMinor ?? charge.totalMinor;
+  const answer = answerFields(found, askedMinor, warn);
   if (!answer) {
     warn(`the look-up of attempt ${asked.key} has returned no answer, but ${typeName(found)}`);
     return undefined;

@@ -76,7 +76,7 @@ function headerValue(name, value) {
 }
 
 /**
- * Refuses an empty name, because the cluster would take it for none, and notice no outage.
+ * Refuses an empty name, because the cluster would take it for none.
  * @type {Check<string>}
  */
 function provider(name, value) {
@@ -136,6 +136,11 @@ function integer(min, rule) {
 }
 
 const amount = integer(1, "an integer in the minor unit, such as cents");
+const total = integer(0, "an integer in the minor unit, such as cents");
+const signedAmount = integer(
+  Number.MIN_SAFE_INTEGER,
+  "an integer in the minor unit, such as cents",
+);
 const version = integer(0, "an integer");
 const count = integer(1, "an integer");
 
@@ -170,6 +175,17 @@ function unixMs(name, value) {
   if (!isDate(value)) throw wrongType(name, "a Date", value);
   if (value.getTime() >= UNIX_MS_MIN) return value.getTime();
   throw new RangeError(`${name} must be a valid date after 1970: new Date() takes milliseconds`);
+}
+
+/**
+ * Also takes Temporal's `Instant` and `ZonedDateTime`.
+ * @type {Check<number>}
+ */
+function zonedTime(name, value) {
+  if (isDate(value)) return unixMs(name, value);
+  const { epochMilliseconds } = Object(value);
+  if (typeof epochMilliseconds === "number") return unixMs(name, new Date(epochMilliseconds));
+  throw wrongType(name, "a time with a zone: a Date, an Instant or a ZonedDateTime", value);
 }
 
 /**
@@ -210,10 +226,13 @@ module.exports = {
   refundPurpose,
   shortText,
   signal,
+  signedAmount,
   text,
+  total,
   typeName,
   unixMs,
   version,
   waitMs,
   wrongType,
+  zonedTime,
 };

@@ -5,12 +5,14 @@ const { hostname } = require("./builtins.js").os;
 const { isGeneratorObject } = require("./builtins.js").types;
 const { chargeOnce } = require("./charge.js");
 const check = require("./check.js");
+const { dueInvoices, run } = require("./due.js");
 const { BillingdError, ClientStopped } = require("./errors.js");
 const { readEvents } = require("./events.js");
 const { Lease, acquire } = require("./lease.js");
 const { Nodes } = require("./nodes.js");
 const { dateCheck, dayFields, newsFields } = require("./reports.js");
 const { invoiceOf, stateOf } = require("./responses.js");
+const { SendLimit } = require("./send-limit.js");
 const { RunningCharges } = require("./stopping.js");
 const { Transport } = require("./transport.js");
 
@@ -19,7 +21,8 @@ const { Transport } = require("./transport.js");
 /**
  * The checked arguments of one `chargeOnce`, and the parts of its client.
  * @typedef {ReturnType<typeof checkCharge> & {
- *   nodes: Nodes, running: RunningCharges, warn: (message: string) => void
+ *   nodes: Nodes, running: RunningCharges, warn: (message: string) => void,
+ *   releaseSend: () => void
  * }} Charge
  */
 
@@ -27,6 +30,7 @@ const { optional } = check;
 const TIMEOUT_MS_DEFAULT = 10_000;
 const TTL_MS_DEFAULT = 30_000;
 const REPORT_FOR_MS_DEFAULT = 300_000;
+const SENDS_DEFAULT = 64;
 
 /**
  * @param {string} invoiceId
@@ -35,7 +39,7 @@ const REPORT_FOR_MS_DEFAULT = 300_000;
  */
 function checkCharge(invoiceId, options, defaults) {
   const given = check.options(options, {
-    totalMinor: check.amount,
+    totalMinor: check.total,
     currency: check.text,
     customerId: check.id,
     send: check.callback,
@@ -45,6 +49,7 @@ function checkCharge(invoiceId, options, defaults) {
     keysHonouredMs: optional(check.durationMs),
     version: optional(check.version),
     amountMinor: optional(check.amount),
+    atMostMinor: optional(check.signedAmount),
     holder: optional(check.id),
     provider: optional(check.provider),
     ttlMs: optional(check.durationMs),
@@ -59,6 +64,9 @@ function checkCharge(invoiceId, options, defaults) {
   if (given.lookUp && given.inFlightMs === undefined) {
     const meaning = "the longest time until the provider's search shows a payment";
     throw new TypeError(`lookUp needs inFlightMs: ${meaning}`);
+  }
+  if (given.amountMinor !== undefined && given.atMostMinor !== undefined) {
+    throw new TypeError("amountMinor and atMostMinor exclude each other");
   }
   given.lease?.check();
   const { holder = defaults.holder, provider = defaults.provider } = given;
@@ -103,6 +111,7 @@ class Client {
   #holder;
   #provider;
   #warn;
+  #sends;
   #running = new RunningCharges();
 
   /**
@@ -117,6 +126,7 @@ class Client {
       holder: optional(check.id),
       provider: optional(check.provider),
       timeoutMs: optional(check.durationMs),
+      maxSends: optional(check.count),
       cacert: optional(check.text),
       cert: optional(check.text),
       key: optional(check.text),
@@ -127,6 +137,7 @@ class Client {
     this.#warn = given.logger.warn;
     this.#holder = given.holder ?? `${process.pid}@${hostname()}`;
     this.#provider = given.provider;
+    this.#sends = new SendLimit(given.maxSends ?? SENDS_DEFAULT);
     const transport = new Transport(endpoints, given, this.#warn);
     this.#nodes = new Nodes(transport, given.ledger, given.timeoutMs ?? TIMEOUT_MS_DEFAULT);
   }
@@ -138,8 +149,51 @@ class Client {
   async chargeOnce(invoiceId, options) {
     const defaults = { holder: this.#holder, provider: this.#provider };
     const given = checkCharge(check.id("invoiceId", invoiceId), options, defaults);
-    const charge = { ...given, nodes: this.#nodes, running: this.#running, warn: this.#warn };
-    return this.#running.run(() => chargeOnce(charge));
+    const running = this.#running;
+    // A charge inside `send` or `lookUp` would wait for the permit of its own caller.
+    const isNested = running.isCallerInCharge;
+    return running.run(async () => {
+      const releaseSend = isNested
+        ? () => {}
+        : await this.#sends.acquire(given.signal, running.stopSignal);
+      try {
+        return await chargeOnce({ ...this.#parts(), ...given, releaseSend });
+      } finally {
+        releaseSend();
+      }
+    });
+  }
+
+  /** @type {api.Client["submitOwnInvoice"]} */
+  async submitOwnInvoice(invoiceId, options) {
+    const given = check.options(options, {
+      totalMinor: check.total,
+      currency: check.text,
+      customerId: check.id,
+      version: optional(check.version),
+      dueAt: optional(check.zonedTime),
+      provider: optional(check.provider),
+      signal: check.signal,
+    });
+    const fields = {
+      total_minor: given.totalMinor,
+      currency: given.currency,
+      customer_id: given.customerId,
+      version: given.version,
+      due_at_unix_ms: given.dueAt,
+      provider: given.provider ?? this.#provider,
+    };
+    return this.#invoiceAfter("charges/submit-own-invoice", invoiceId, fields, given.signal);
+  }
+
+  /** @type {api.Client["dueInvoices"]} */
+  async dueInvoices(options) {
+    return dueInvoices({ ...this.#parts(), nodes: this.#openNodes() }, options);
+  }
+
+  /** @type {api.Client["run"]} */
+  async run(handler, options) {
+    return run(this.#parts(), handler, options);
   }
 
   /**
@@ -212,8 +266,12 @@ class Client {
 
   /** @type {api.Client["retryOwnInvoice"]} */
   async retryOwnInvoice(invoiceId, options) {
-    const { retryId, signal } = check.options(options, { retryId: check.id, signal: check.signal });
-    const fields = { retry_id: retryId };
+    const { retryId, amountMinor, signal } = check.options(options, {
+      retryId: check.id,
+      amountMinor: optional(check.amount),
+      signal: check.signal,
+    });
+    const fields = { retry_id: retryId, amount_minor: amountMinor };
     return this.#invoiceAfter("charges/retry-own-invoice", invoiceId, fields, signal);
   }
 
@@ -279,7 +337,9 @@ class Client {
   async drain(timeoutMs = Infinity) {
     this.stop();
     if (this.#running.includesCaller) {
-      this.#warn("drain does not wait inside a charge, because it would wait for itself");
+      this.#warn(
+        "drain does not wait inside a charge or a handler, because it would wait for itself",
+      );
       return false;
     }
     return this.#running.waitUntilIdle(check.limitMs("timeoutMs", timeoutMs));
@@ -288,6 +348,15 @@ class Client {
   async close() {
     await this.drain();
     this.#nodes.close();
+  }
+
+  #parts() {
+    return {
+      nodes: this.#nodes,
+      running: this.#running,
+      provider: this.#provider,
+      warn: this.#warn,
+    };
   }
 
   #openNodes() {

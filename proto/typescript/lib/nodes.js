@@ -37,6 +37,9 @@ const { now, waitFor } = require("./time.js");
  */
 /** @typedef {Reply & { kind: Kind, sentAt: Instant }} SortedReply */
 
+// Like a GET, this route changes nothing, and a retry asks for the rest of its wait. But it gets no
+// copy during that wait, because the ids that the leader hands to a second copy would come late.
+const DUE_ROUTE = /** @type {const} */ ("charges/get-due-invoices");
 const SAME_NODE_AFTER_SILENCE_MS_MIN = 5000;
 // With less time left, a call sends nothing, because its request would be applied unseen.
 const TIME_LEFT_MS_MIN = 200;
@@ -120,7 +123,12 @@ class Nodes {
         ? startedAt + waitMs + timeoutMs
         : Math.max(startedAt, this.#budget.lastAnswerAt) + timeoutMs;
     signal?.throwIfAborted();
-    this.#ledger ??= await this.#awaitCheck(options);
+    // No node before version 0.9 has the route of due invoices, so it needs no check.
+    let ledger = route === DUE_ROUTE ? this.#ledgerSetting : undefined;
+    if (ledger === undefined) {
+      this.#ledger ??= await this.#awaitCheck(options);
+      ledger = this.#ledger;
+    }
     // A wait for a lease would keep its permit for minutes. The nodes limit those requests.
     const lane = waitMs > 0 ? undefined : this.#laneOf(options.lane ?? route);
     const hasTurn = !lane || (await lane.acquire(deadline, signal, stop));
@@ -131,7 +139,7 @@ class Nodes {
         throw new Unavailable("nothing was sent, because no node has answered in time");
       }
       const turnAt = now();
-      const reply = await this.#firstAnswer(route, fields, this.#ledger, deadline, options);
+      const reply = await this.#firstAnswer(route, fields, ledger, deadline, options);
       return { body: /** @type {Responses[Route]} */ (reply.body), turnAt, sentAt: reply.sentAt };
     } finally {
       if (hasTurn) lane?.release();
@@ -197,6 +205,10 @@ class Nodes {
       const [denial] = withKind("denied");
       const mayBeServed = replies.size < endpoints.length || withKind("busy").length > 0;
       if (denial && !mayBeServed && !options.outlastsDenial) throw refusalOf(route, denial);
+      // `run` survives `Unavailable`, and would ask the nodes of another ledger for good.
+      const strangers = withKind("foreign").filter(({ status }) => status === 421);
+      if (route === DUE_ROUTE && strangers.length === endpoints.length)
+        throw refusalOf(route, reply);
     }
     throw new Unavailable(
       endpoints.map((one) => `${one}: ${explain(replies.get(one))}`).join("; "),
@@ -215,24 +227,31 @@ class Nodes {
     const { timeoutMs = this.timeoutMs, waitMs = 0, signal, stop, copies } = options;
     const ended = new AbortController();
     const patienceMs = Math.max(SAME_NODE_AFTER_SILENCE_MS_MIN, this.timeoutMs / 2);
-    const post = { ledger, silenceMs: waitMs + 2 * patienceMs, signal: ended.signal };
-    const rotation = new Rotation(this.#order, this.#budget, waitMs + patienceMs, waitMs > 0);
+    const isList = options.isGet || route === DUE_ROUTE;
+    const post = { ledger, silenceMs: waitMs + 2 * patienceMs, signal: ended.signal, isList };
+    const waitUntil = performance.now() + waitMs;
+    const silentUntil = route === DUE_ROUTE ? waitUntil : 0;
+    const sameNodeMs = waitMs + patienceMs;
+    const rotation = new Rotation(this.#order, this.#budget, sameNodeMs, waitMs > 0, silentUntil);
     /** @type {[Request, SortedReply][]} */
     const arrived = [];
     let until = deadline();
     const untilMax = until + (FULL_NODE_TIMEOUTS_MAX - 1) * timeoutMs;
-    const waitUntil = performance.now() + waitMs;
     let wake = () => {};
 
     /**
-     * A GET asks only for the rest of its wait, so that a retry ends within the call's time.
+     * A list asks only for the rest of its wait, so that a retry ends within the call's time.
      * @param {string} url
      * @param {object} copy
      */
     const exchange = (url, copy) => {
-      if (!options.isGet) return this.#transport.post(url, copy, post);
+      if (!isList) return this.#transport.post(url, copy, post);
       const restMs = Math.max(0, Math.floor(waitUntil - performance.now()));
-      return this.#transport.get(url, { ...copy, wait_ms: restMs }, post);
+      return this.#transport[options.isGet ? "get" : "post"](
+        url,
+        { ...copy, wait_ms: restMs },
+        post,
+      );
     };
 
     /** @param {Request} request */
@@ -260,7 +279,7 @@ class Nodes {
       for (;;) {
         while (arrived.length > 0) yield* arrived.splice(0);
         signal?.throwIfAborted();
-        if (options.isGet && this.isClosed) throw new ClientStopped("the client is closed");
+        if (isList && this.isClosed) throw new ClientStopped("the client is closed");
         if (performance.now() >= until) return;
         const request = rotation.next();
         if (request) void send(request);
@@ -277,4 +296,5 @@ class Nodes {
 }
 
 // TypeScript takes a class for a type only if it is exported in this form.
+exports.DUE_ROUTE = DUE_ROUTE;
 exports.Nodes = Nodes;

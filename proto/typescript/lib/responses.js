@@ -25,8 +25,8 @@ const REASONS = [
 const CALL_AGAIN_IN_MS_DEFAULT = 10_000;
 
 const NEEDS_UPGRADE =
-  "the cluster is too old for this call, and has changed nothing: upgrade all its nodes. " +
-  "This client needs version 0.8 or later";
+  "the cluster is too old for this call, and has changed nothing: upgrade all its nodes";
+const ROUTES_SINCE_0_9 = ["charges/submit-own-invoice", "charges/get-due-invoices"];
 
 /** The HTTP codes for which the gRPC clients have another name. */
 const REFUSAL_REASONS = new Map([
@@ -97,7 +97,12 @@ function invoiceOf(invoice) {
  */
 function refusalOf(route, { status, body = {}, summary }) {
   const { code = "refused", state } = body;
-  if (status === 404) return new Refused("UNIMPLEMENTED", `${NEEDS_UPGRADE} (no /v1/${route})`);
+  if (status === 404) {
+    const needs = ROUTES_SINCE_0_9.includes(route)
+      ? "This call needs version 0.9 or later"
+      : "This client needs version 0.8 or later";
+    return new Refused("UNIMPLEMENTED", `${NEEDS_UPGRADE}. ${needs} (no /v1/${route})`);
+  }
   if (code === "cursor_gone") return new CursorGone("CURSOR_GONE", summary);
   // This route has no code of its own for an unknown invoice.
   const isNotFound = route === "charges/get-own-invoice" && code === "refused";

@@ -21,6 +21,7 @@ class Rotation {
   /** The first request, and one more for each copy that the budget has paid. */
   #openMax;
   #sendAt = 0;
+  #silentUntil;
   /**
    * The next pause for each node that has said that it is full.
    * @type {Map<string, number>}
@@ -33,8 +34,10 @@ class Rotation {
    * @param {number} sameNodeAfterMs When a silent node may get a copy on another connection.
    * @param {boolean} waitsAtNode Silence is then normal, so copies must not empty the budget. The
    *   nodes limit such requests themselves.
+   * @param {number} silentUntil A node's silence before this time causes no copy.
    */
-  constructor(endpoints, budget, sameNodeAfterMs, waitsAtNode) {
+  constructor(endpoints, budget, sameNodeAfterMs, waitsAtNode, silentUntil = 0) {
+    this.#silentUntil = silentUntil;
     this.#budget = budget;
     this.#sameNodeAfterMs = sameNodeAfterMs;
     this.#queue = endpoints.map((endpoint) => ({ endpoint, notBefore: 0 }));
@@ -59,7 +62,7 @@ class Rotation {
     const request = { endpoint: node.endpoint, sentAt };
     this.#open.add(request);
     this.#postpone(node.endpoint, this.#sameNodeAfterMs);
-    this.#sendAt = sentAt + COPY_AFTER_SILENCE_MS;
+    this.#sendAt = Math.max(sentAt, this.#silentUntil) + COPY_AFTER_SILENCE_MS;
     return request;
   }
 

@@ -5,10 +5,11 @@ const { AsyncLocalStorage } = require("./builtins.js").asyncHooks;
 const { ClientStopped } = require("./errors.js");
 const { waitFor } = require("./time.js");
 
-/** @type {import("node:async_hooks").AsyncLocalStorage<{ owner: RunningCharges | undefined }>} */
+/** @typedef {{ owner: RunningCharges | undefined, isCharge: boolean }} Call */
+/** @type {import("node:async_hooks").AsyncLocalStorage<Call>} */
 const currentCall = new AsyncLocalStorage();
 
-/** The calls of `chargeOnce` of one client, and the give-backs that outlast them. */
+/** One client's calls of `chargeOnce`, the give-backs that outlast them, and its handlers. */
 class RunningCharges {
   #stopped = new AbortController();
   /** Aborts with `ClientStopped`. */
@@ -16,9 +17,13 @@ class RunningCharges {
   /** @type {Set<Promise<unknown>>} */
   #work = new Set();
 
-  /** Whether the caller is the `send` or `lookUp` of a running charge. */
+  /** Whether the caller is a running handler, or the `send` or `lookUp` of a running charge. */
   get includesCaller() {
     return currentCall.getStore()?.owner === this;
+  }
+
+  get isCallerInCharge() {
+    return this.includesCaller && currentCall.getStore()?.isCharge;
   }
 
   get isStopped() {
@@ -33,11 +38,23 @@ class RunningCharges {
    * @template T
    * @param {() => Promise<T>} charge
    */
-  async run(charge) {
-    /** @type {{ owner: RunningCharges | undefined }} */
-    const call = { owner: this };
+  run(charge) {
+    return this.#runAs({ owner: this, isCharge: true }, charge);
+  }
+
+  /** @param {() => Promise<void>} handler */
+  runHandler(handler) {
+    return this.#runAs({ owner: this, isCharge: false }, handler);
+  }
+
+  /**
+   * @template T
+   * @param {Call} call
+   * @param {() => Promise<T>} work
+   */
+  async #runAs(call, work) {
     try {
-      return await this.add(currentCall.run(call, charge));
+      return await this.add(currentCall.run(call, work));
     } finally {
       call.owner = undefined;
     }

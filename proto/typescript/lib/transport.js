@@ -24,12 +24,15 @@ const check = require("./check.js");
  */
 /**
  * `silenceMs` ends a request on a connection that may be dead.
- * @typedef {{ ledger?: string, silenceMs: number, signal: AbortSignal }} RequestOptions
+ * @typedef {{
+ *   ledger?: string, silenceMs: number, signal: AbortSignal, isList?: boolean
+ * }} RequestOptions
  */
 
 const READ_FILES_EVERY_MS = 1000;
-// A longer response counts as none. Only a GET reads a whole page of events.
-const RESPONSE_LENGTH_MAX = { POST: 64 * 1024, GET: 16 * 1024 * 1024 };
+// A longer response counts as none. A list is a page of events, or the ids of due invoices.
+const RESPONSE_LENGTH_MAX = 64 * 1024;
+const LIST_LENGTH_MAX = 16 * 1024 * 1024;
 // An agent's time-out closes only idle connections.
 const POOL = { keepAlive: true, timeout: 4000 };
 const FULL_CODES = ["unavailable", "too_many_waits"];
@@ -139,7 +142,7 @@ class Transport {
    * @param {RequestOptions} options
    * @returns {Promise<Reply>}
    */
-  async #send(method, url, body, { ledger, silenceMs, signal }) {
+  async #send(method, url, body, { ledger, silenceMs, signal, isList }) {
     this.#reloadFiles();
     const isTls = url.startsWith("https:");
     const agent = isTls ? this.#tlsAgent : this.#plainAgent;
@@ -154,7 +157,7 @@ class Transport {
       const response = await new Promise((resolve, reject) => {
         request.on("response", resolve).on("error", reject).end(body);
       });
-      return await readReply(response, RESPONSE_LENGTH_MAX[method]);
+      return await readReply(response, isList ? LIST_LENGTH_MAX : RESPONSE_LENGTH_MAX);
     } catch (error) {
       const { code = "", message } = /** @type {NodeJS.ErrnoException} */ (error);
       const hint = code.startsWith("HPE_") ? ": is this the HTTP port, and does it need TLS?" : "";

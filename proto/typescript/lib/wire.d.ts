@@ -90,7 +90,7 @@ export interface Problem {
 }
 
 export type InvoiceRoute =
-  | `charges/${"get" | "cancel" | "retry"}-own-invoice`
+  | `charges/${"submit" | "get" | "cancel" | "retry"}-own-invoice`
   | `charges/record-own-${"transfer" | "credit-note"}`;
 
 export interface Responses extends Record<InvoiceRoute, Invoice> {
@@ -99,6 +99,7 @@ export interface Responses extends Record<InvoiceRoute, Invoice> {
   "charges/give-back": { state: State | null };
   "charges/answer-look-up": { state: State };
   "charges/report-payment": { state: State };
+  "charges/get-due-invoices": { invoice_ids: string[] };
   events: { events: Event[]; cursor: string; has_more: boolean; lacks_oldest: boolean };
   "leases/acquire": Lease;
   "leases/renew": Lease;

@@ -6,6 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Charged, ClientStopped, Unavailable } from "billingd";
 import { CopyBudget } from "../lib/copies.js";
 import { Rotation } from "../lib/rotation.js";
+import { SendLimit } from "../lib/send-limit.js";
 import { connect, DEBT, mustNotSend, serve, until } from "./support.mjs";
 
 const ledger = "shop.1";
@@ -272,4 +273,59 @@ test("a signal or a stop ends the wait, and other routes do not wait behind Begi
   answer(true);
   for (const { outcome } of await Promise.all(open)) assert.equal(outcome?.kind, "not_sent");
   assert.deepEqual([node.count("begin"), node.count("give-back")], [LANE, 0]);
+});
+
+test("64 sends run at once, and the others wait before Begin", async () => {
+  const { promise: ended, resolve: end } = Promise.withResolvers();
+  const node = await mockNode(() => {});
+  let sends = 0;
+  const send = async () => {
+    sends += 1;
+    await ended;
+    return Charged();
+  };
+  const calls = charges(connect(node.url, { ledger }), 70, { send });
+  await until(() => sends >= 64);
+  await sleep(300);
+  assert.deepEqual([sends, node.count("begin")], [64, 64]);
+  end(true);
+  await Promise.all(calls);
+});
+
+test("charges wait for maxSends in order, beyond their time-out, and for no report", async (t) => {
+  const pass = mockClock(t);
+  const { promise: reported, resolve: report } = Promise.withResolvers();
+  const node = await mockNode((route) => route === "finish" && reported);
+  const client = connect(node.url, { ledger, maxSends: 1, timeoutMs: 10_000 });
+  /** @type {string[]} */
+  const order = [];
+  const send = (/** @type {import("billingd").Permission} */ { invoiceId }) => {
+    if (order.push(invoiceId) === 1) pass(20_000);
+    return Charged();
+  };
+  const calls = charges(client, 4, { send });
+  await until(() => node.count("finish") >= 4);
+  report(true);
+  await Promise.all(calls);
+  assert.deepEqual(order, ["0", "1", "2", "3"]);
+});
+
+test("a charge inside send does not wait, and one that fails frees its permit", async () => {
+  const node = await mockNode(() => {});
+  const client = connect(node.url, { ledger, maxSends: 1 });
+  await assert.rejects(Promise.all(charges(client, 1, { signal: AbortSignal.abort() })));
+  const send = () => Promise.all(charges(client, 1)).then(() => Charged());
+  await Promise.all(charges(client, 2, { send }));
+  assert.equal(node.count("finish"), 4);
+});
+
+test("a wait for maxSends ends if no send ends for five minutes", async (t) => {
+  const limit = new SendLimit(1);
+  await limit.acquire();
+  let ms = 0;
+  t.mock.method(performance, "now", () => {
+    ms += 300_000;
+    return ms;
+  });
+  await assert.rejects(limit.acquire(), Unavailable);
 });

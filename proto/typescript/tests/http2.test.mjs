@@ -35,7 +35,11 @@ const cert = readFileSync(join(tls, "node-1.crt"));
 const key = readFileSync(join(tls, "node-1.key"));
 
 const cwd = await install("folder");
-const example = exampleIn("README.md").replace('["inv-61"]', '["inv-60", "inv-61"]');
+// With one handler at a time, both charges use one connection.
+const example = exampleIn("README.md")
+  .replace('["inv-61"]', '["inv-60", "inv-61"]')
+  .replace("readInvoice(id))));", "readInvoice(id))), { maxHandlers: 1 });");
+assert.match(example, /maxHandlers/);
 writeFileSync(join(cwd, "charge.mjs"), example);
 
 for (const [name, loseReply] of Object.entries(FAULTS)) {
@@ -72,7 +76,7 @@ for (const [name, loseReply] of Object.entries(FAULTS)) {
     const { stdout, stderr } = await run(process.execPath, ["charge.mjs"], options);
 
     const charged = books.map((payment) => payment.invoice_id);
-    assert.deepEqual(charged, ["inv-60", "inv-61"]);
+    assert.deepEqual(charged.sort(), ["inv-60", "inv-61"]);
     assert.equal(stderr, "");
     assert.equal(stdout, "true paid\n".repeat(2));
   });

@@ -24,7 +24,8 @@ const client = connect(
  */
 async function reportAfter(send, signal) {
   const id = randomUUID();
-  await client.chargeOnce(id, { ...DEBT, send, signal }).catch(() => {});
+  // So many unknown outcomes would pause a shared provider.
+  await client.chargeOnce(id, { ...DEBT, send, signal, provider: id }).catch(() => {});
   assert.notEqual((await client.getOwnInvoice(id)).state.reason, "held", "the report was refused");
   return reports.get(id) ?? assert.fail("no report");
 }

@@ -38,4 +38,12 @@ await client.reportPayment(1, billingd.Refunded("pay_1", { ...back, purpose: "go
 // @ts-expect-error: This is no purpose.
 billingd.Refunded("pay_1", { ...back, purpose: "gift" });
 
+// A handler may return anything, and a due time needs a zone.
+await client.run((id) => client.chargeOnce(id, { ...invoice, atMostMinor: 0n, send: statusOf }));
+export const due: string[] = await client.dueInvoices({ prefix: "sub-", waitMs: 1000 });
+const debt = { totalMinor: 4900, currency: "EUR", customerId: 42 };
+await client.submitOwnInvoice(1, { ...debt, dueAt: new Date() });
+// @ts-expect-error: A day has no zone.
+await client.submitOwnInvoice(1, { ...debt, dueAt: "2027-02-01" });
+
 export const ledger: string = (await startNode()).ledger;
