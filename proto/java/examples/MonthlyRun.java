@@ -1,6 +1,8 @@
 import billingd.AllFound;
+import billingd.ChargeReason;
 import billingd.ChargeRequest;
 import billingd.ChargeResponse;
+import billingd.ChargeState;
 import billingd.Charged;
 import billingd.Client;
 import billingd.Declined;
@@ -9,10 +11,12 @@ import billingd.Found;
 import billingd.LookUp;
 import billingd.NoAnswer;
 import billingd.NotSent;
+import billingd.OwnInvoice;
 import billingd.PaymentStatus;
 import billingd.Pending;
 import billingd.Permission;
 import billingd.SendOutcome;
+import billingd.SubmitRequest;
 import com.google.gson.FieldNamingPolicy;
 import com.google.gson.Gson;
 import com.google.gson.GsonBuilder;
@@ -31,8 +35,8 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
-import java.util.Optional;
-import java.util.concurrent.CountDownLatch;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Executors;
 import java.util.concurrent.ScheduledExecutorService;
@@ -44,12 +48,15 @@ import java.util.concurrent.TimeoutException;
  * run it at the same time.
  *
  * <p>Set BILLINGD_URLS, BILLINGD_LEDGER and PROVIDER_URL, put the jars of billingd and Gson on the
- * CLASSPATH, and run {@code java MonthlyRun.java invoices/*}. These files stand for your database.
- * Each has an invoice's id as its name, and a line such as {@code cus_42,4900,EUR,1}.
+ * CLASSPATH, and run {@code java MonthlyRun.java invoices/*}. That folder stands for your database.
+ * Each file has an invoice's id as its name, and a line such as {@code cus_42,4900,EUR,1}.
  */
 public final class MonthlyRun {
-    private static final int THREADS = 16;
-    private static final Duration WAIT_AFTER_ERROR = Duration.ofSeconds(5);
+    /**
+     * A repeat makes up for a lost submission, and shows what another instance has collected. Once
+     * a day is enough for a service, but this program wants to end soon.
+     */
+    private static final Duration SUBMIT_EVERY = Duration.ofSeconds(10);
     /** The longest time until the provider's search shows a payment. */
     private static final Duration IN_FLIGHT = Duration.ofHours(36);
 
@@ -65,18 +72,23 @@ public final class MonthlyRun {
         }
     }
 
-    private final ScheduledExecutorService timer = Executors.newScheduledThreadPool(THREADS);
     private final Client client;
     private final Provider provider;
+    private final Path folder;
+    private final Set<String> openIds = ConcurrentHashMap.newKeySet();
 
-    private MonthlyRun(Client client, Provider provider) {
+    private MonthlyRun(Client client, Provider provider, String[] files) {
         this.client = client;
         this.provider = provider;
+        this.folder = Path.of(files[0]).toAbsolutePath().getParent();
+        for (String file : files) {
+            openIds.add(Path.of(file).getFileName().toString());
+        }
     }
 
-    public static void main(String[] files) throws InterruptedException {
+    public static void main(String[] files) {
         String providerUrl = System.getenv("PROVIDER_URL");
-        if (providerUrl == null) {
+        if (providerUrl == null || files.length == 0) {
             System.err.println("usage: PROVIDER_URL=... java MonthlyRun.java invoices/*");
             System.exit(2);
         }
@@ -87,38 +99,43 @@ public final class MonthlyRun {
                 .build()) {
             // On SIGTERM, the running charges end and are reported, and no other starts.
             Runtime.getRuntime().addShutdownHook(new Thread(client::drain));
-            new MonthlyRun(client, provider).collectAll(files);
+            new MonthlyRun(client, provider, files).collectAll();
         }
     }
 
-    private void collectAll(String[] files) throws InterruptedException {
-        var open = new CountDownLatch(files.length);
-        for (String file : files) {
-            timer.execute(() -> collect(Path.of(file), open));
-        }
-        open.await();
-        timer.shutdown();
-    }
-
-    private void collect(Path file, CountDownLatch open) {
-        Optional<Duration> wait;
+    private void collectAll() {
+        ScheduledExecutorService timer = Executors.newSingleThreadScheduledExecutor();
+        Runnable submitAll = () -> openIds.forEach(this::submit);
+        timer.scheduleWithFixedDelay(submitAll, 0, SUBMIT_EVERY.toSeconds(), TimeUnit.SECONDS);
         try {
-            // The invoice may have changed since the last call.
-            wait = charge(Invoice.read(file)).callAgainIn();
-        } catch (Exception error) {
-            System.err.println(file.getFileName() + " " + error);
-            wait = Optional.of(WAIT_AFTER_ERROR);
-        }
-        if (wait.isPresent()) {
-            timer.schedule(() -> collect(file, open), wait.get().toMillis(), TimeUnit.MILLISECONDS);
-        } else {
-            open.countDown();
+            client.run(this::collect);
+        } finally {
+            timer.shutdown();
         }
     }
 
-    private ChargeResponse charge(Invoice invoice) throws Exception {
-        ChargeRequest request = ChargeRequest.builder(invoice.id())
+    private void submit(String id) {
+        try {
+            Invoice invoice = Invoice.read(folder.resolve(id));
+            OwnInvoice recorded = client.submitOwnInvoice(SubmitRequest.builder(id)
+                    .totalMinor(invoice.totalMinor())
+                    .currency(invoice.currency())
+                    .customerId(invoice.customerId())
+                    .version(invoice.version())
+                    .build());
+            store(id, recorded.state(), recorded.needsPerson());
+        } catch (IOException | RuntimeException error) {
+            System.err.println(id + " " + error); // The next round submits it again.
+        }
+    }
+
+    /** Reads the invoice for each call, because it may have changed. */
+    private void collect(String id) throws Exception {
+        Invoice invoice = Invoice.read(folder.resolve(id));
+        ChargeRequest request = ChargeRequest.builder(id)
                 .totalMinor(invoice.totalMinor())
+                // Subtract the transfers and credit notes that your own code has booked.
+                .atMostMinor(invoice.totalMinor())
                 .currency(invoice.currency())
                 .customerId(invoice.customerId())
                 .version(invoice.version())
@@ -126,13 +143,22 @@ public final class MonthlyRun {
                 .lookUp(IN_FLIGHT, provider::lookUp)
                 .build();
         ChargeResponse response = client.charge(request, provider::send);
-        if (response.isPaid()) {
-            System.out.println(invoice.id() + " is paid"); // Mark it so in your database.
+        store(id, response.state(), response.needsPerson());
+    }
+
+    private void store(String id, ChargeState state, boolean needsPerson) {
+        if (state.reason() == ChargeReason.PAID && openIds.remove(id)) {
+            System.out.println(id + " is paid"); // Mark it so in your database.
         }
-        if (response.needsPerson()) {
-            System.out.println(invoice.id() + " needs a person"); // Tell somebody.
+        if (state.reason() == ChargeReason.CANCELLED) {
+            openIds.remove(id);
         }
-        return response;
+        if (needsPerson) {
+            System.out.println(id + " needs a person"); // Tell somebody.
+        }
+        if (openIds.isEmpty()) {
+            client.stop();
+        }
     }
 
     /** A payment or a refusal, as the provider sends it. */
@@ -210,7 +236,7 @@ public final class MonthlyRun {
             }
             // The HTTP status alone proves no decline, because a proxy may have made it.
             return switch (status + " " + reply.status()) {
-                case "402 insufficient_funds" -> new Declined(reply.status(), Duration.ofDays(1));
+                case "402 insufficient_funds" -> new Declined(reply.status());
                 case "404 customer_not_found", "422 currency_mismatch" ->
                         Declined.never(reply.status());
                 default -> throw new IOException("an unexpected reply, status " + status);

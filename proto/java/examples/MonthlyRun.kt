@@ -2,13 +2,15 @@
 // of instances may run it at the same time.
 //
 // It needs billingd, Gson and kotlinx-coroutines-core. Set BILLINGD_URLS, BILLINGD_LEDGER and
-// PROVIDER_URL, and run `shop.MonthlyRunKt` with files as arguments. They stand for your database.
-// Each has an invoice's id as its name, and a line such as `cus_42,4900,EUR,1`.
+// PROVIDER_URL, and run `shop.MonthlyRunKt` with the files of one folder, which stands for your
+// database. Each has an invoice's id as its name, and a line such as `cus_42,4900,EUR,1`.
 package shop
 
 import billingd.AllFound
+import billingd.ChargeReason
 import billingd.ChargeRequest
 import billingd.ChargeResponse
+import billingd.ChargeState
 import billingd.Charged
 import billingd.Client
 import billingd.Declined
@@ -20,15 +22,16 @@ import billingd.PaymentStatus
 import billingd.Pending
 import billingd.Permission
 import billingd.SendOutcome
+import billingd.SubmitRequest
 import com.google.gson.JsonObject
 import com.google.gson.JsonParser
 import kotlinx.coroutines.Dispatchers
+import kotlinx.coroutines.coroutineScope
 import kotlinx.coroutines.currentCoroutineContext
 import kotlinx.coroutines.ensureActive
 import kotlinx.coroutines.launch
 import kotlinx.coroutines.runBlocking
-import kotlinx.coroutines.sync.Semaphore
-import kotlinx.coroutines.sync.withPermit
+import kotlinx.coroutines.runInterruptible
 import kotlinx.coroutines.time.delay
 import kotlinx.coroutines.withContext
 import java.io.File
@@ -42,15 +45,16 @@ import java.net.http.HttpResponse
 import java.net.http.HttpResponse.BodyHandlers
 import java.time.Duration
 import java.time.Instant
+import java.util.concurrent.ConcurrentHashMap
 import java.util.concurrent.ExecutionException
 import java.util.concurrent.TimeUnit
 import kotlin.concurrent.thread
-import kotlin.jvm.optionals.getOrNull
 
-private val WAIT_AFTER_ERROR = Duration.ofSeconds(5)
-
-/** An outage of the provider leaves each running charge unknown. */
-private const val RUNNING_CHARGES_MAX = 16
+/**
+ * A repeat makes up for a lost submission, and shows what another instance has collected. Once a
+ * day is enough for a service, but this program wants to end soon.
+ */
+private val SUBMIT_EVERY = Duration.ofSeconds(10)
 
 data class Invoice(
     val id: String,
@@ -59,13 +63,15 @@ data class Invoice(
     val currency: String,
     /** Rises with each change, such as a late fee or a corrected customer. */
     val version: Long,
+    /** The total, less the transfers and credit notes that your own code has booked. */
+    val restMinor: Long = totalMinor,
 )
 
 interface PaymentProvider {
     /** Sends one request. Any exception means that it may still leave. */
     fun charge(
         permission: Permission,
-        waitAfterDecline: Duration,
+        waitAfterDecline: Duration?,
     ): SendOutcome
 
     /** Returns all payments with exactly this invoice's id, or throws. */
@@ -75,29 +81,67 @@ interface PaymentProvider {
 class MonthlyRun(
     private val client: Client,
     private val provider: PaymentProvider,
-    private val waitAfterDecline: Duration,
+    /** Null: billingd waits for one to three days. */
+    private val waitAfterDecline: Duration? = null,
     private val settings: ChargeRequest.Builder.() -> Unit,
 ) {
-    private val running = Semaphore(RUNNING_CHARGES_MAX)
+    private val openIds = ConcurrentHashMap.newKeySet<String>()
 
-    /** Reads the invoice before each call, because it may have changed. */
-    suspend fun collect(readInvoice: suspend () -> Invoice) {
-        while (true) {
-            val wait =
-                try {
-                    val invoice = readInvoice()
-                    val response = running.withPermit { charge(invoice) }
-                    // Mark the invoice as paid in your database here, and tell somebody.
-                    if (response.isPaid) println("${invoice.id} is paid")
-                    if (response.needsPerson()) println("${invoice.id} needs a person")
-                    response.callAgainIn().getOrNull() ?: return
-                } catch (error: Exception) {
-                    currentCoroutineContext().ensureActive()
-                    System.err.println(error)
-                    WAIT_AFTER_ERROR
+    /** Reads an invoice before each call, because it may have changed. */
+    suspend fun collectAll(
+        ids: List<String>,
+        readInvoice: suspend (String) -> Invoice,
+    ) = coroutineScope {
+        openIds.addAll(ids)
+        val submissions =
+            launch {
+                while (true) {
+                    for (id in openIds) submit(id, readInvoice)
+                    delay(SUBMIT_EVERY)
                 }
-            delay(wait)
+            }
+        // Each handler has a thread of its own, which it must block until its work is done.
+        runInterruptible(Dispatchers.IO) {
+            client.run { id ->
+                val response = runBlocking { charge(readInvoice(id)) }
+                store(id, response.state(), response.needsPerson())
+            }
         }
+        submissions.cancel()
+    }
+
+    private suspend fun submit(
+        id: String,
+        readInvoice: suspend (String) -> Invoice,
+    ) {
+        try {
+            val invoice = readInvoice(id)
+            val request =
+                SubmitRequest
+                    .builder(id)
+                    .totalMinor(invoice.totalMinor)
+                    .currency(invoice.currency)
+                    .customerId(invoice.customerId)
+                    .version(invoice.version)
+                    .build()
+            val recorded = withContext(Dispatchers.IO) { client.submitOwnInvoice(request) }
+            store(id, recorded.state(), recorded.needsPerson())
+        } catch (error: Exception) {
+            currentCoroutineContext().ensureActive()
+            System.err.println("$id $error") // The next round submits it again.
+        }
+    }
+
+    /** Mark the invoice as paid in your database here, and tell somebody. */
+    private fun store(
+        id: String,
+        state: ChargeState,
+        needsPerson: Boolean,
+    ) {
+        if (state.reason() == ChargeReason.PAID && openIds.remove(id)) println("$id is paid")
+        if (state.reason() == ChargeReason.CANCELLED) openIds.remove(id)
+        if (needsPerson) println("$id needs a person")
+        if (openIds.isEmpty()) client.stop()
     }
 
     /**
@@ -113,6 +157,7 @@ class MonthlyRun(
                     .currency(invoice.currency)
                     .customerId(invoice.customerId)
                     .version(invoice.version)
+                    .atMostMinor(invoice.restMinor)
                     .sendsReference(true)
                     .lookUp { AllFound(provider.payments(it.invoiceId())) }
                     .apply(settings)
@@ -130,7 +175,7 @@ class HttpProvider(
 
     override fun charge(
         permission: Permission,
-        waitAfterDecline: Duration,
+        waitAfterDecline: Duration?,
     ): SendOutcome {
         val charge = JsonObject()
         charge.addProperty("invoice_id", permission.invoiceId())
@@ -210,19 +255,22 @@ private suspend fun readInvoice(file: File): Invoice {
 fun variable(name: String): String = requireNotNull(System.getenv(name)) { "$name is not set" }
 
 fun main(files: Array<String>) {
+    require(files.isNotEmpty()) { "name the files of the invoices" }
     val provider = HttpProvider(variable("PROVIDER_URL"), timeout = Duration.ofSeconds(20))
-    val ledger = variable("BILLINGD_LEDGER")
-    val client = Client.builder(variable("BILLINGD_URLS")).ledger(ledger).build()
+    val client =
+        Client
+            .builder(variable("BILLINGD_URLS"))
+            .ledger(variable("BILLINGD_LEDGER"))
+            .provider("acme") // billingd pauses charges while this provider is down.
+            .build()
     // On SIGTERM, the running charges end and are reported, and no other starts.
     Runtime.getRuntime().addShutdownHook(thread(start = false) { client.drain() })
     val run =
-        MonthlyRun(client, provider, waitAfterDecline = Duration.ofDays(1)) {
-            provider("acme") // billingd pauses charges while this provider is down.
+        MonthlyRun(client, provider) {
             inFlight(Duration.ofHours(36)) // The longest time until the search shows a payment.
         }
+    val folder = File(files[0]).absoluteFile.parentFile
     runBlocking {
-        for (file in files) {
-            launch { run.collect { readInvoice(File(file)) } }
-        }
+        run.collectAll(files.map { File(it).name }) { id -> readInvoice(File(folder, id)) }
     }
 }

@@ -6,6 +6,8 @@ import java.util.Objects;
 
 /** Refuses wrong arguments before anything is sent. The ledger checks the rest. */
 final class Arguments {
+    private static final Duration WAIT_MAX = Duration.ofMinutes(1);
+
     private Arguments() {}
 
     static void require(boolean condition, String message) {
@@ -21,7 +23,7 @@ final class Arguments {
         return text;
     }
 
-    /** Refuses an empty name, because the cluster would take it for none, and notice no outage. */
+    /** Refuses an empty name, because the cluster would take it for none. */
     static String provider(String name) {
         require(
                 text("provider", name).matches("[!-~]{1,64}"),
@@ -32,6 +34,25 @@ final class Arguments {
     static long amount(String name, long amount) {
         require(amount > 0, name + " must be above zero: " + amount);
         return amount;
+    }
+
+    static long notNegative(String name, long number) {
+        require(number >= 0, name + " must not be negative: " + number);
+        return number;
+    }
+
+    static void requireInvoice(Json fields) {
+        require(fields.has("total_minor"), "totalMinor is required");
+        require(fields.has("currency"), "currency is required");
+        require(fields.has("customer_id"), "customerId is required");
+    }
+
+    /** A wait for events or for due invoices. */
+    static void waitTime(Duration wait) {
+        Objects.requireNonNull(wait, "waitTime is required");
+        require(
+                !wait.isNegative() && wait.compareTo(WAIT_MAX) <= 0,
+                "waitTime must be from zero to a minute: " + wait);
     }
 
     /** Refuses zero too, because the cluster would take it for its default. */

@@ -28,8 +28,8 @@ final class Attempt {
         this.renewals = new Renewals(nodes, request.invoiceId(), granted);
     }
 
-    /** Returns the response to the report. */
-    Json run(ChargeFunction send) throws Exception {
+    /** Returns the response to the report, before which it calls {@code afterSend}. */
+    Json run(ChargeFunction send, Runnable afterSend) throws Exception {
         try {
             renewals.scheduleNext();
             try {
@@ -37,6 +37,7 @@ final class Attempt {
             } finally {
                 permission.end();
                 renewals.stop();
+                afterSend.run();
             }
         } catch (Throwable failure) {
             try {
@@ -55,6 +56,7 @@ final class Attempt {
 
     private void sendIfAllowed(ChargeFunction send) throws Exception {
         Threads.refuseIfInterrupted();
+        refuseTooMuch();
         if (running.isStopped()) {
             outcome = notStarted("the client was stopped");
             return;
@@ -73,6 +75,17 @@ final class Attempt {
             Threads.keepInterrupt(failure);
             throw failure;
         }
+    }
+
+    /** A node of version 0.8 does not know {@code atMostMinor}, and can permit the whole total. */
+    private void refuseTooMuch() {
+        if (request.allows(permission.amountMinor())) {
+            return;
+        }
+        outcome = new NotSent("the permission is above at_most_minor");
+        String why = "the cluster has ignored atMostMinor, so nothing was sent: upgrade all its"
+                + " nodes to version 0.9 or later";
+        throw new Refused("UNIMPLEMENTED", new Json().put("detail", why));
     }
 
     private void noteReturned(SendOutcome returned) {

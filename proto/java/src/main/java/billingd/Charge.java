@@ -8,7 +8,12 @@ import java.util.Set;
  * One call of {@code charge}: the look-ups that the cluster asks for, and at most one attempt.
  * The cluster decides what an answer proves: see docs/internals/look-ups.md.
  */
-record Charge(Nodes nodes, RunningCharges running, ChargeRequest request, Json defaults) {
+record Charge(
+        Nodes nodes,
+        RunningCharges running,
+        ChargeRequest request,
+        Json defaults,
+        Runnable afterSend) {
     /** How often Begin gets a new request id because another copy has used the last one up. */
     private static final int REISSUES_MAX = 3;
     /** After so many, the call returns its refusal, and the next call goes on. */
@@ -43,7 +48,7 @@ record Charge(Nodes nodes, RunningCharges running, ChargeRequest request, Json d
 
     private ChargeResponse attempt(Reply granted, ChargeFunction send) throws Exception {
         Attempt attempt = new Attempt(nodes, running, request, request.fields(defaults), granted);
-        Json finished = attempt.run(send);
+        Json finished = attempt.run(send, afterSend);
         boolean isEnding = running.isStopped() || Thread.currentThread().isInterrupted();
         boolean mayCheck = asksForLookUp(finished) && !isEnding;
         return new ChargeResponse(attempt.outcome(), mayCheck ? checkPayment(finished) : finished);

@@ -4,7 +4,7 @@ package billingd;
 public enum ChargeReason {
     /** A reason that this client does not know. Read the message. */
     UNSPECIFIED,
-    /** The invoice is paid. */
+    /** The invoice is paid, or overpaid. */
     PAID,
     /** Another caller holds the lease. */
     HELD,
@@ -21,7 +21,7 @@ public enum ChargeReason {
      * after a restore.
      */
     PAUSED,
-    /** Another amount is due, for example after a part payment. */
+    /** Another amount is due than {@code amountMinor}, or more than {@code atMostMinor}. */
     OTHER_AMOUNT,
     /** The provider has accepted a payment, and has not decided yet. */
     PENDING,

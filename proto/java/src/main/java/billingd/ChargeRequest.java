@@ -43,6 +43,10 @@ public final class ChargeRequest {
         return fields.flag("sends_reference");
     }
 
+    boolean allows(long amountMinor) {
+        return !fields.has("at_most_minor") || amountMinor <= fields.number("at_most_minor");
+    }
+
     SearchFunction lookUp() {
         return lookUp;
     }
@@ -72,9 +76,9 @@ public final class ChargeRequest {
             fields.put("invoice_id", Arguments.text("invoiceId", invoiceId));
         }
 
-        /** The whole invoice in the currency's minor unit, such as cents. */
+        /** The whole invoice in the currency's minor unit. One of zero is paid at once. */
         public Builder totalMinor(long totalMinor) {
-            fields.put("total_minor", Arguments.amount("totalMinor", totalMinor));
+            fields.put("total_minor", Arguments.notNegative("totalMinor", totalMinor));
             return this;
         }
 
@@ -97,13 +101,22 @@ public final class ChargeRequest {
         }
 
         /**
+         * In place of {@link #amountMinor}: the total, less the transfers and credit notes that
+         * your own code has booked. It may be zero or less. The permission is for what is due, if
+         * that is no more. Otherwise the reason is OTHER_AMOUNT.
+         */
+        public Builder atMostMinor(long atMostMinor) {
+            fields.put("at_most_minor", atMostMinor);
+            return this;
+        }
+
+        /**
          * A number that you raise with each change of the invoice. A higher one corrects the total,
          * and also the customer and the currency while no money is recorded. A lower one gets the
          * reason OUTDATED. Without it, other values than the recorded ones are refused.
          */
         public Builder version(long version) {
-            Arguments.require(version >= 0, "version must not be negative: " + version);
-            fields.put("version", version);
+            fields.put("version", Arguments.notNegative("version", version));
             return this;
         }
 
@@ -193,9 +206,10 @@ public final class ChargeRequest {
 
         /** Throws {@code IllegalArgumentException} if a required setting is missing. */
         public ChargeRequest build() {
-            Arguments.require(fields.has("total_minor"), "totalMinor is required");
-            Arguments.require(fields.has("currency"), "currency is required");
-            Arguments.require(fields.has("customer_id"), "customerId is required");
+            Arguments.requireInvoice(fields);
+            Arguments.require(
+                    !fields.has("amount_minor") || !fields.has("at_most_minor"),
+                    "amountMinor and atMostMinor exclude each other");
             Arguments.require(
                     lookUp == null || fields.has("in_flight_ms"),
                     "lookUp needs inFlight: the longest time until the search shows a payment");

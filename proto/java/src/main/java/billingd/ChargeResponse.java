@@ -27,7 +27,7 @@ public final class ChargeResponse {
                 fields.flag("needs_person") || state.reason() == ChargeReason.NEEDS_PERSON;
     }
 
-    /** Whether the invoice is paid, by this call or before. */
+    /** Whether the invoice is paid or overpaid, by this call or before. */
     public boolean isPaid() {
         return state.reason() == ChargeReason.PAID;
     }
@@ -37,7 +37,10 @@ public final class ChargeResponse {
         return needsPerson;
     }
 
-    /** When to call again: in an hour at most. Empty: the invoice is paid or cancelled. */
+    /**
+     * When to call again, if you do not use {@link Client#run}: in an hour at most. Empty: the
+     * invoice is paid or cancelled.
+     */
     public Optional<Duration> callAgainIn() {
         boolean isDone = isPaid() || state.reason() == ChargeReason.CANCELLED;
         return isDone ? Optional.empty() : Optional.of(callAgainIn);

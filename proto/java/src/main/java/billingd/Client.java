@@ -14,17 +14,22 @@ import java.util.Objects;
 public final class Client implements AutoCloseable {
     private final Nodes nodes;
     private final String holder;
+    /** Null if the client names none. */
+    private final String provider;
     /** The fields of a Begin that a request may leave out. */
     private final Json chargeDefaults;
 
+    private final SendLimit sends;
     private final RunningCharges running = new RunningCharges();
     private final Thread atExit = new Thread(this::finishReports, "billingd exit");
     private volatile boolean isClosed;
 
     /** The provider may be null. */
-    Client(Nodes nodes, String holder, String provider) {
+    Client(Nodes nodes, String holder, String provider, int maxSends) {
         this.nodes = nodes;
         this.holder = holder;
+        this.provider = provider;
+        this.sends = new SendLimit(maxSends, SendLimit.STANDSTILL_MAX);
         this.chargeDefaults = new Json().put("holder", holder).put("provider", provider);
         try {
             Runtime.getRuntime().addShutdownHook(atExit);
@@ -51,8 +56,8 @@ public final class Client implements AutoCloseable {
      * outcome, unless it returns {@link Charged} or {@link Pending}. One after it does not stop the
      * report.
      *
-     * <p>Any number of threads may call this at once. They wait their turn while the cluster
-     * answers the others.
+     * <p>Any number of threads may call this at once. Those beyond {@link
+     * ClientBuilder#maxSends} wait their turn.
      *
      * @throws NotReported if no node has confirmed the outcome
      * @throws Exception whatever {@code send} or the look-up has thrown, unchanged. For {@code
@@ -64,10 +69,75 @@ public final class Client implements AutoCloseable {
         PostRetries.refuseIfEnabled();
         RunningCharges.Work call = running.addCall();
         try {
-            return new Charge(nodes, running, request, chargeDefaults).run(send);
+            Runnable release = sends.acquire();
+            try {
+                return new Charge(nodes, running, request, chargeDefaults, release).run(send);
+            } finally {
+                release.run();
+            }
         } finally {
             call.end();
         }
+    }
+
+    /**
+     * States or corrects an invoice, so that {@link #run} gets it when it is due. Charges nothing,
+     * and is refused as {@link #charge} is. A repeat changes nothing, so submit all open invoices
+     * again each day.
+     */
+    public OwnInvoice submitOwnInvoice(SubmitRequest request) {
+        Json fields = Objects.requireNonNull(request, "request").fields(provider);
+        return Wire.invoice(call("charges/submit-own-invoice", fields));
+    }
+
+    /**
+     * Calls the handler with the id of each due invoice, in up to 16 threads, but never twice at
+     * once with one id. A handler's exception is logged, and the id comes again. The call outlasts
+     * a cluster that is down or too old.
+     *
+     * <p>It returns after {@link #stop}. It always waits for its handlers, also before it throws.
+     *
+     * @throws Refused for a wrong argument, another ledger or a refused token
+     * @throws Interrupted after an interrupt, which does not reach the handlers
+     */
+    public void run(InvoiceHandler handler) {
+        run(handler, "", Runner.HANDLERS_DEFAULT);
+    }
+
+    /** The same, for the ids that begin with {@code prefix}, in up to so many threads. */
+    public void run(InvoiceHandler handler, String prefix, int maxHandlers) {
+        new Runner(new DueInvoices(nodes, prefix, provider), running, handler, maxHandlers).run();
+    }
+
+    /** The same, for another provider than the client's. */
+    public void run(InvoiceHandler handler, String prefix, int maxHandlers, String provider) {
+        var due = new DueInvoices(nodes, prefix, Arguments.provider(provider));
+        new Runner(due, running, handler, maxHandlers).run();
+    }
+
+    /**
+     * Returns the ids for which {@link #charge} would be of use now, for a job queue of your own.
+     * An id without such a call comes again, at growing intervals.
+     *
+     * @param prefix only ids that begin with this text
+     * @param limit the most ids to return, from 1 to 1,000. Ask only for those you can begin now
+     * @param waitTime how long to wait while no invoice is due, at most a minute. The client's
+     *     time-out counts from the end of this wait, and an interrupt ends it
+     */
+    public List<String> dueInvoices(String prefix, int limit, Duration waitTime) {
+        refuseIfClosed();
+        return new DueInvoices(nodes, prefix, provider).ask(limit, waitTime);
+    }
+
+    /** The same, for another provider than the client's. */
+    public List<String> dueInvoices(String prefix, int limit, Duration waitTime, String provider) {
+        refuseIfClosed();
+        return new DueInvoices(nodes, prefix, Arguments.provider(provider)).ask(limit, waitTime);
+    }
+
+    /** Returns up to 100 due ids, and does not wait. */
+    public List<String> dueInvoices() {
+        return dueInvoices("", DueInvoices.PER_CALL_DEFAULT, Duration.ZERO);
     }
 
     /**
@@ -197,6 +267,18 @@ public final class Client implements AutoCloseable {
     }
 
     /**
+     * Makes the higher total of a paid invoice due, such as a late fee.
+     *
+     * @param amountMinor the whole open sum, which only a higher total has caused
+     */
+    public OwnInvoice retryOwnInvoice(String invoiceId, String retryId, long amountMinor) {
+        Json fields = new Json()
+                .put("retry_id", Arguments.text("retryId", retryId))
+                .put("amount_minor", Arguments.amount("amountMinor", amountMinor));
+        return invoiceAfter("retry-own-invoice", invoiceId, fields);
+    }
+
+    /**
      * Records money that the customer has paid another way, also before the first charge.
      *
      * @param id the bank's unique reference. A repeat with it changes nothing
@@ -263,11 +345,13 @@ public final class Client implements AutoCloseable {
     }
 
     /**
-     * Returns at once, and lets no further charge start: {@link #charge} throws {@link
-     * ClientStopped}, also in threads that wait their turn. Running charges, news and leases go on.
+     * Returns at once, ends {@link #run}, and lets no further charge start: {@link #charge} throws
+     * {@link ClientStopped}, also in threads that wait their turn. Running charges, handlers, news
+     * and leases go on.
      */
     public void stop() {
         running.stop();
+        sends.stop();
         nodes.lane(Begin.ROUTE).stop();
     }
 
@@ -277,7 +361,7 @@ public final class Client implements AutoCloseable {
     }
 
     /**
-     * Stops the client, and waits for its running charges and their reports, also in an interrupted
+     * Stops the client, and waits for its handlers, charges and reports, also in an interrupted
      * thread. Call it in your shutdown hook.
      *
      * @return false if some still run after the time-out, or if one runs in this very thread

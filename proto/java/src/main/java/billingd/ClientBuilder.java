@@ -21,6 +21,7 @@ public final class ClientBuilder {
     private String holder;
     private String provider;
     private Duration timeout = Duration.ofSeconds(10);
+    private int maxSends = 64;
     private Path cacert;
     private Path cert;
     private Path key;
@@ -53,7 +54,7 @@ public final class ClientBuilder {
     /**
      * Your name for the payment provider, the same in all instances: 1 to 64 printable ASCII
      * characters without spaces. The cluster then pauses new attempts during that provider's
-     * outage. Default: it notices no outage.
+     * outage. Default: all clients without a name count as one provider.
      */
     public ClientBuilder provider(String provider) {
         this.provider = Arguments.provider(provider);
@@ -63,6 +64,17 @@ public final class ClientBuilder {
     /** For how long a call tries to reach a node. Default: ten seconds. */
     public ClientBuilder timeout(Duration timeout) {
         this.timeout = Arguments.positive("timeout", timeout);
+        return this;
+    }
+
+    /**
+     * The most charges at once between the request for a permission and the end of your function,
+     * because an outage leaves each of them unknown. Further callers wait in order, and their
+     * time-out does not count meanwhile. Default: 64.
+     */
+    public ClientBuilder maxSends(int maxSends) {
+        Arguments.require(maxSends > 0, "maxSends must be above zero: " + maxSends);
+        this.maxSends = maxSends;
         return this;
     }
 
@@ -114,7 +126,8 @@ public final class ClientBuilder {
         }
         Transport transport = new Transport(cacert, cert, key, token, tokenFile);
         String name = holder == null ? ManagementFactory.getRuntimeMXBean().getName() : holder;
-        return new Client(new Nodes(endpoints, transport, timeout, ledger), name, provider);
+        Nodes nodes = new Nodes(endpoints, transport, timeout, ledger);
+        return new Client(nodes, name, provider, maxSends);
     }
 
     /** The error does not repeat the text, because a URL can contain a password. */

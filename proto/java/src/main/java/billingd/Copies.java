@@ -39,6 +39,7 @@ final class Copies implements AutoCloseable {
     private final CopyBudget budget;
     private final Duration silenceMax;
     private final boolean waitsForLease;
+    private final Deadline copiesFrom;
     private final Function<URI, Callable<Reply>> nextCopy;
     /** Has at most one reply and one wake-up for each node. */
     private final BlockingQueue<Future<Reply>> finished = new LinkedBlockingQueue<>();
@@ -59,17 +60,20 @@ final class Copies implements AutoCloseable {
      * @param silence after this time and the wait, a copy's connection counts as dead, and its node
      *     gets another
      * @param wait for how long the request asks a node to delay its answer
+     * @param copiesFrom until then, only a failure causes a further request
      */
     Copies(
             List<URI> nodes,
             CopyBudget budget,
             Duration silence,
             Duration wait,
+            Deadline copiesFrom,
             Function<URI, Callable<Reply>> nextCopy) {
         this.turns = new ArrayList<>(nodes);
         this.budget = budget;
         this.silenceMax = silence.plus(wait);
         this.waitsForLease = !wait.isZero();
+        this.copiesFrom = copiesFrom;
         this.nextCopy = nextCopy;
     }
 
@@ -121,7 +125,7 @@ final class Copies implements AutoCloseable {
 
     private void sendIfAllowed() {
         Optional<URI> idle = turns.stream().filter(this::isIdle).findFirst();
-        if (idle.isEmpty()) {
+        if (idle.isEmpty() || (!open.isEmpty() && !copiesFrom.hasPassed())) {
             return;
         }
         isHeldBack = !isRetry && !budget.tryCopy(open.values(), waitsForLease, waker);

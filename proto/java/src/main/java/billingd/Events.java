@@ -1,7 +1,6 @@
 package billingd;
 
 import java.time.Duration;
-import java.util.Objects;
 
 /** Reads the cluster's events, a page at a time. Keeps no cursor: the application stores it. */
 final class Events {
@@ -9,7 +8,6 @@ final class Events {
     static final int PER_PAGE_DEFAULT = 100;
 
     private static final int PER_PAGE_MAX = 1_000;
-    private static final Duration WAIT_MAX = Duration.ofMinutes(1);
 
     private Events() {}
 
@@ -17,10 +15,7 @@ final class Events {
         Arguments.text("after", after);
         Arguments.require(
                 limit >= 1 && limit <= PER_PAGE_MAX, "limit must be from 1 to 1,000: " + limit);
-        Objects.requireNonNull(wait, "waitTime is required");
-        Arguments.require(
-                !wait.isNegative() && wait.compareTo(WAIT_MAX) <= 0,
-                "waitTime must be from zero to a minute: " + wait);
+        Arguments.waitTime(wait);
         if (after.equals("now") && !wait.isZero()) {
             // A retry with "now" would skip the events since the first request.
             return read(nodes, read(nodes, after, limit, Duration.ZERO).cursor(), limit, wait);

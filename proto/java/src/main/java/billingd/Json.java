@@ -109,6 +109,14 @@ final class Json {
         return objects;
     }
 
+    List<String> texts(String name) {
+        List<String> texts = new ArrayList<>();
+        if (fields.get(name) instanceof JsonArray array) {
+            array.forEach(element -> texts.add(element.getAsString()));
+        }
+        return List.copyOf(texts);
+    }
+
     /** The fields as the query of a URL. */
     String toQuery() {
         return fields.keySet().stream()

@@ -8,13 +8,18 @@ import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Supplier;
 
 /**
- * Bounds the open calls of one route, and lets further callers wait in order. A fair Semaphore
- * would send a caller to the back of its queue whenever that caller's time-out restarts.
+ * Bounds open calls, such as those of one route, and lets further callers wait in order. A fair
+ * Semaphore would send a caller to the back of its queue whenever that caller's time-out restarts.
  */
 final class Lane {
     static final int OPEN_CALLS_MAX = 32;
 
-    private final Supplier<Deadline> clusterAnsweredAt;
+    private final int openCallsMax;
+    /** A waiter's time-out counts from this time. */
+    private final Supplier<Deadline> progressAt;
+    /** Why a waiter's time-out has passed. */
+    private final String stalled;
+
     private final ReentrantLock lock = new ReentrantLock();
     /** One entry for each blocked thread, the oldest first. A thread's turn removes its entry. */
     private final Set<Condition> waiters = new LinkedHashSet<>();
@@ -24,12 +29,18 @@ final class Lane {
     private volatile Deadline answeredAt = Deadline.now();
 
     Lane(Supplier<Deadline> clusterAnsweredAt) {
-        this.clusterAnsweredAt = clusterAnsweredAt;
+        this(OPEN_CALLS_MAX, clusterAnsweredAt, "no node has answered this client's other calls");
+    }
+
+    Lane(int openCallsMax, Supplier<Deadline> progressAt, String stalled) {
+        this.openCallsMax = openCallsMax;
+        this.progressAt = progressAt;
+        this.stalled = stalled;
     }
 
     /**
      * Runs the call when it is its turn. Without running it, this throws {@link Interrupted},
-     * {@link ClientStopped}, or {@link Unavailable} if the cluster is silent for the time-out.
+     * {@link ClientStopped}, or {@link Unavailable} if nothing progresses for the time-out.
      */
     <T> T run(Timeout timeout, Supplier<T> call) {
         enter(timeout);
@@ -60,11 +71,11 @@ final class Lane {
         return answeredAt;
     }
 
-    private void enter(Timeout timeout) {
+    void enter(Timeout timeout) {
         lock.lock();
         try {
             refuseIfStopped();
-            if (openCalls < OPEN_CALLS_MAX) {
+            if (openCalls < openCallsMax) {
                 openCalls++;
             } else {
                 awaitTurn(timeout);
@@ -80,11 +91,10 @@ final class Lane {
         try {
             while (true) {
                 refuseIfStopped();
-                timeout.restartAt(clusterAnsweredAt.get());
+                timeout.restartAt(progressAt.get());
                 boolean hasTurn = !waiters.contains(turn);
                 if (hasTurn ? timeout.isTooLateToSend() : timeout.deadline().hasPassed()) {
-                    throw new Unavailable(
-                            "no node has answered this client's other calls, so nothing was sent");
+                    throw new Unavailable(stalled + ", so nothing was sent");
                 }
                 if (hasTurn) {
                     return;
@@ -100,7 +110,7 @@ final class Lane {
         }
     }
 
-    private void leave() {
+    void leave() {
         lock.lock();
         try {
             if (waiters.isEmpty()) {

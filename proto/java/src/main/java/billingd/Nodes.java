@@ -90,7 +90,7 @@ final class Nodes {
 
     /**
      * Waits its turn in the route's lane, and then calls {@link #callNow}. A request that waits for
-     * a lease or for events takes no place there, because it could keep that place for minutes.
+     * a lease, events or due invoices takes no place there, because it could keep it for minutes.
      */
     Reply call(String route, Request request, Timeout limit, Duration wait) {
         if (!wait.isZero()) {
@@ -106,7 +106,9 @@ final class Nodes {
      * @param wait for how long the request asks a node to delay its answer
      */
     Reply callNow(String route, Request request, Timeout limit, Duration wait) {
-        if (!isChecked) {
+        // No node before version 0.9 has the route of due invoices, so it needs only the ledger.
+        boolean needsCheck = !route.equals(DueInvoices.ROUTE) || ledger.get() == null;
+        if (!isChecked && needsCheck) {
             checkCluster(limit);
             isChecked = true;
         }
@@ -152,6 +154,11 @@ final class Nodes {
                 }
                 replies.put(reply.node(), reply);
                 refuseIfDenied(replies.values());
+                // `run` survives Unavailable, and would ask the nodes of another ledger for good.
+                long strangers = replies.values().stream().filter(Reply::hasOtherLedger).count();
+                if (route.equals(DueInvoices.ROUTE) && strangers == endpoints.size()) {
+                    throw Refused.of(reply.body());
+                }
             }
         }
     }
@@ -206,7 +213,11 @@ final class Nodes {
     private Copies copies(String route, Request request, CopyBudget paidFrom, Duration wait) {
         List<URI> turns = new ArrayList<>(endpoints);
         Collections.rotate(turns, -answeredLast);
-        return new Copies(turns, paidFrom, timeout.dividedBy(2), wait, node -> {
+        // The due ids that the leader hands to a second copy would come late.
+        Deadline copiesFrom = route.equals(DueInvoices.ROUTE)
+                ? Deadline.after(wait.plus(CopyBudget.SILENCE))
+                : Deadline.now();
+        return new Copies(turns, paidFrom, timeout.dividedBy(2), wait, copiesFrom, node -> {
             Json body = request.nextCopy();
             return () -> send(node, route, body);
         });

@@ -5,7 +5,7 @@ package billingd;
  *
  * @param invoiceId your id of the invoice
  * @param state what a charge would get now. NOT_BEFORE without a wait: a permission
- * @param totalMinor zero, with an empty currency and customer, until a charge has stated it
+ * @param totalMinor zero, with an empty currency and customer, until a call has stated it
  * @param currency the ISO 4217 code
  * @param customerId your id of the customer
  * @param version the highest so far, or null. Another customer or currency may not count yet

@@ -62,8 +62,10 @@ record Reply(URI node, Kind kind, String ledger, Json body, String why, Deadline
     }
 
     private static Reply withoutRoute(URI node, String path, Deadline sentAt) {
+        boolean isNew = path.endsWith(DueInvoices.ROUTE) || path.endsWith("submit-own-invoice");
+        String needs = isNew ? "This call needs version 0.9" : "This client needs version 0.8";
         String why = "the cluster is too old for this call, and has changed nothing: upgrade all"
-                + " its nodes. This client needs version 0.8 or later (no " + path + ")";
+                + " its nodes. " + needs + " or later (no " + path + ")";
         Json problem = new Json().put("code", "unimplemented").put("detail", why);
         return new Reply(node, Kind.DENIED, "", problem, why, sentAt);
     }
@@ -77,6 +79,10 @@ record Reply(URI node, Kind kind, String ledger, Json body, String why, Deadline
 
     static String ledgerOf(HttpResponse<String> response) {
         return response.headers().firstValue(Transport.LEDGER_HEADER).orElse("");
+    }
+
+    boolean hasOtherLedger() {
+        return body.text("code").equals("other_ledger");
     }
 
     boolean isTurnedAway() {

@@ -4,11 +4,12 @@ import java.util.Collections;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 
 /** Stops a client's charges for a deployment, and waits for those that run. */
 final class RunningCharges {
-    /** A call of {@code charge}, or a report to the cluster. */
+    /** A call of {@code charge}, a handler of {@code run}, or a report to the cluster. */
     final class Work {
         /** Null for a report. */
         private final Thread caller;
@@ -30,6 +31,7 @@ final class RunningCharges {
     }
 
     private final Set<Work> running = Collections.synchronizedSet(new HashSet<>());
+    private final Set<Runnable> stopListeners = ConcurrentHashMap.newKeySet();
     private volatile boolean isStopped;
 
     /** Check {@link #isStopped} afterwards. A drain stops first, so one sees the other. */
@@ -43,6 +45,16 @@ final class RunningCharges {
 
     void stop() {
         isStopped = true;
+        stopListeners.forEach(Runnable::run);
+    }
+
+    /** Check {@link #isStopped} afterwards, because an earlier stop calls no listener. */
+    void addStopListener(Runnable listener) {
+        stopListeners.add(listener);
+    }
+
+    void removeStopListener(Runnable listener) {
+        stopListeners.remove(listener);
     }
 
     boolean isStopped() {
@@ -52,7 +64,7 @@ final class RunningCharges {
     /** Call {@link #stop} first. */
     boolean drain(Deadline until) {
         if (snapshot().stream().anyMatch(work -> work.caller == Thread.currentThread())) {
-            Log.warn("drain would block a charge in the same thread, so it does not wait");
+            Log.warn("drain would block a charge or a handler in its thread, so it does not wait");
             return false;
         }
         // A call can add a report just before it ends.

@@ -30,7 +30,7 @@ final class Threads {
         return timer;
     }
 
-    private static Thread daemon(Runnable work) {
+    static Thread daemon(Runnable work) {
         Thread thread = new Thread(work, "billingd");
         thread.setDaemon(true);
         return thread;

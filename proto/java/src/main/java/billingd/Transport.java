@@ -21,7 +21,7 @@ final class Transport {
     private static final Duration READ_FILES_EVERY = Duration.ofSeconds(1);
     private static final int FILE_BYTES_MAX = 1 << 20;
     private static final int RESPONSE_BYTES_MAX = 64 << 10;
-    private static final int EVENT_PAGE_BYTES_MAX = 16 << 20;
+    private static final int LIST_BYTES_MAX = 16 << 20;
 
     private final Path cacert;
     private final Path cert;
@@ -49,14 +49,15 @@ final class Transport {
         HttpRequest.Builder request = HttpRequest.newBuilder(route)
                 .header("Content-Type", "application/json")
                 .POST(BodyPublishers.ofString(body.toString()));
-        return send(request, ledger, RESPONSE_BYTES_MAX);
+        boolean isList = route.getPath().endsWith(DueInvoices.ROUTE);
+        return send(request, ledger, isList ? LIST_BYTES_MAX : RESPONSE_BYTES_MAX);
     }
 
     /** As {@link #post}, for a page of events. */
     HttpResponse<String> get(URI route, String ledger, Json query)
             throws IOException, InterruptedException {
         URI url = URI.create(route + "?" + query.toQuery());
-        return send(HttpRequest.newBuilder(url), ledger, EVENT_PAGE_BYTES_MAX);
+        return send(HttpRequest.newBuilder(url), ledger, LIST_BYTES_MAX);
     }
 
     private HttpResponse<String> send(HttpRequest.Builder request, String ledger, int bytesMax)

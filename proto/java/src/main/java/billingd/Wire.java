@@ -198,10 +198,14 @@ final class Wire {
     }
 
     static Long unixMs(Instant at) {
+        return unixMs("at", at);
+    }
+
+    static Long unixMs(String name, Instant at) {
         if (at == null) {
             return null;
         }
-        Arguments.require(at.isAfter(DATE_MIN), "at must be after 1970: check its unit");
+        Arguments.require(at.isAfter(DATE_MIN), name + " must be after 1970: check its unit");
         return at.toEpochMilli();
     }
 

@@ -149,10 +149,12 @@ class ExamplesTest extends WithNode {
         maven(shop, "org.apache.maven.plugins:maven-compiler-plugin:3.10.1:compile");
 
         String classPath = "target/classes:../target/*:/usr/share/java/gson.jar";
-        var readme = application(classPath, "Shop", "web 0", "inv-1", "lost-2")
-                .directory(shop.toFile());
         provider.payAtCheckout("web 0");
-        assertEquals("web 0 is paid\ninv-1 is paid\nlost-2 is paid\n", Programs.run(readme, 0));
+        var readme = application(classPath, "Shop", "web 0", "inv-1").directory(shop.toFile());
+        List<String> lines = Programs.run(readme, 0).lines().sorted().toList();
+        assertEquals(List.of("inv-1 is paid", "web 0 is paid"), lines);
+        readme = application(classPath, "Shop", "inv-1", "lost-2").directory(shop.toFile());
+        assertEquals("inv-1 is paid\nlost-2 is paid\n", Programs.run(readme, 0));
         assertTrue(provider.hasLostOnReusedConnection);
         assertEquals(List.of("inv-1 4900", "lost-2 4900"), provider.charges);
         var report = application(classPath, "Report").directory(shop.toFile());

@@ -25,6 +25,12 @@ import org.junit.jupiter.api.function.Executable;
 
 /** What the client reports for each way in which the application's functions can end. */
 class FunctionTest extends WithNode {
+    /** So many unknown outcomes would pause a shared provider. */
+    @Override
+    ChargeResponse charge(ChargeFunction send) throws Exception {
+        return client.charge(invoice(id).provider(id).build(), send);
+    }
+
     private void assertReported(String outcome, boolean hasEnded) throws Exception {
         Json report = relay.awaitRequest("finish");
         assertTrue(report.text("key").endsWith(id));
@@ -109,7 +115,7 @@ class FunctionTest extends WithNode {
     @Test
     void aLookUpThatReturnsNullOrIsInterruptedChangesNothing() throws Exception {
         charge(permission -> new Pending("debit_1"));
-        var request = invoice(id).inFlight(SECOND).lookUp(attempt -> null);
+        var request = invoice(id).provider(id).inFlight(SECOND).lookUp(attempt -> null);
         assertNull(client.charge(request.build(), this::pay).outcome());
         request.lookUp(attempt -> {
             assertEquals("debit_1", attempt.paymentId());

@@ -21,7 +21,7 @@ import java.util.concurrent.CopyOnWriteArrayList;
 final class Provider implements AutoCloseable {
     /** The invoice and the amount of each request for a charge. */
     final List<String> charges = new CopyOnWriteArrayList<>();
-    /** Whether a lost reply belonged to a connection that had carried another charge. */
+    /** Whether a lost reply belonged to a connection that had carried another request. */
     volatile boolean hasLostOnReusedConnection;
 
     private final Set<InetSocketAddress> connections = ConcurrentHashMap.newKeySet();
@@ -78,6 +78,7 @@ final class Provider implements AutoCloseable {
     /** Lists a failure first, so that a look-up must read all payments. */
     private void search(HttpExchange exchange) throws IOException {
         try (exchange) {
+            connections.add(exchange.getRemoteAddress());
             String encoded = exchange.getRequestURI().getRawQuery().replace("invoice_id=", "");
             String id = URLDecoder.decode(encoded, StandardCharsets.UTF_8);
             List<Json> found = new ArrayList<>();

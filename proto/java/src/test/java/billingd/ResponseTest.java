@@ -47,7 +47,7 @@ class ResponseTest extends WithNode {
         assertFalse(report.has("retry_in_ms"));
         assertEquals(new Declined("no_funds"), response.outcome());
         assertEquals(ChargeReason.NOT_BEFORE, response.state().reason());
-        assertTrue(response.callAgainIn().orElseThrow().compareTo(Duration.ofMinutes(2)) < 0);
+        assertTrue(response.state().waitTime().compareTo(Duration.ofHours(23)) > 0);
     }
 
     @Test

@@ -1,5 +1,7 @@
 package billingd;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
@@ -30,12 +32,17 @@ final class ScriptedNode implements AutoCloseable {
         return Objects.requireNonNull(request, "no request has come");
     }
 
-    /** Answers the next request, and returns its query. */
+    boolean hasRequest() {
+        return !requests.isEmpty();
+    }
+
+    /** Answers the next request, and returns its query, or else its body. */
     String answer(int status, String body) throws Exception {
         try (HttpExchange request = awaitRequest()) {
+            String sent = new String(request.getRequestBody().readAllBytes(), UTF_8);
             request.getResponseHeaders().add(Transport.LEDGER_HEADER, ledger);
             Provider.respond(request, status, body);
-            return request.getRequestURI().getRawQuery();
+            return Objects.requireNonNullElse(request.getRequestURI().getRawQuery(), sent);
         }
     }
 
