@@ -40,6 +40,7 @@ class Invoice:
     currency: str = "EUR"
     customer_id: str = "cus_42"
     version: int = 1
+    due_at: datetime | None = None
     is_cancelled: bool = False
     transfers: list[Entry] = field(default_factory=list)
     credit_notes: list[Entry] = field(default_factory=list)

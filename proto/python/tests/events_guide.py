@@ -19,7 +19,7 @@ from typing import Any
 
 import billingd
 import billingd.testing
-from charging import Charging, returning
+from charging import DEBT, Charging, returning
 from support import ENDPOINTS, PATIENCE, billingctl, wait_until
 
 PAGE = (Path(__file__).parents[3] / "docs/clients/events.md").read_text()
@@ -34,6 +34,15 @@ read = client.read_events
 def read_none(after, **rest):
     return replace(read(after, **rest), events=(), lacks_oldest=not after)
 client.read_events = read_none
+"""
+STALL_AFTER_READING = """
+def read_and_stall(after, read=client.read_events, **rest):
+    page = read(after, **rest)
+    open("has-read", "w").close()
+    while os.path.exists("has-read"):
+        time.sleep(0.02)
+    return page
+client.read_events = read_and_stall
 """
 
 messages: queue.SimpleQueue[dict[str, Any]] = queue.SimpleQueue()
@@ -66,7 +75,7 @@ class Guide(Charging):
 
     def add_invoice(self, invoice_id: str) -> None:
         with self.db:
-            self.db.execute("INSERT INTO invoices VALUES (?, 4900, 4900, 0, 0)", [invoice_id])
+            self.db.execute("INSERT INTO invoices VALUES (?, 4900, 0, 4900, 0)", [invoice_id])
 
     def due_and_paid(self) -> Any:
         query = "SELECT due_minor, paid_minor FROM invoices WHERE id = ?"
@@ -76,13 +85,17 @@ class Guide(Charging):
         query = "SELECT cursor FROM cursors WHERE reader = ?"
         return self.db.execute(query, [reader]).fetchone()[0]
 
+    def begin_now(self) -> None:
+        with self.db:
+            cursor = self.client.read_events("now").cursor
+            self.db.execute("UPDATE cursors SET cursor = ?", [cursor])
+
     def store_gone_cursors(self) -> None:
         with billingd.testing.start_node() as node, self.db:
             self.db.execute("UPDATE cursors SET cursor = ?", [node.client.read_events().cursor])
 
     def run_billing_job(self, payment_id: str) -> billingd.ChargeResult:
-        due_minor, _ = self.due_and_paid()
-        return self.charge(returning(billingd.Charged(payment_id)), amount_minor=due_minor or None)
+        return self.charge(returning(billingd.Charged(payment_id)), at_most_minor=4000)
 
     def report_return(self, payment_id: str, amount_minor: int) -> None:
         back = billingd.Returned(payment_id, return_id=f"r{payment_id}", amount_minor=amount_minor)
@@ -93,7 +106,8 @@ class Guide(Charging):
         loop = self.start("follow(update_tables)")
         self.other.record_own_credit_note(self.name, id="CN-1", amount_minor=900, currency="EUR")
         wait_until(lambda: self.db.execute("SELECT * FROM entries WHERE id = 'CN-1'").fetchone())
-        self.assertIs(self.run_billing_job("-").state.reason, billingd.ChargeReason.OTHER_AMOUNT)
+        self.assertEqual(self.due_and_paid(), (4900, 0))
+        self.client.submit_own_invoice(self.name, **DEBT)
         wait_until(lambda: self.due_and_paid() == (4000, 0))
 
         os.kill(int(os.environ["LEADER_PROCESS"]), signal.SIGKILL)
@@ -126,9 +140,7 @@ class Guide(Charging):
             return [row for row in self.db.execute(ADMIN_QUERY) if row[0] == self.name]
 
         self.add_invoice(self.name)
-        with self.db:
-            cursor = self.client.read_events("now").cursor
-            self.db.execute("UPDATE cursors SET cursor = ?", [cursor])
+        self.begin_now()
         self.charge(returning(billingd.Declined("stolen_card", never=True)))
         self.assertEqual(listed(), [(self.name, "failed", 4900)])
         self.other.retry_own_invoice(self.name, retry_id="new-card")
@@ -144,20 +156,58 @@ for _ in range(2):
     update_tables(0)
 """
         name = self.name
-        for due_minor in 2900, 0:
-            self.name = f"{name}-{due_minor}"
+        for booked in 2000, 4900, 5000:
+            self.name = f"{name}-{booked}"
             self.add_invoice(self.name)
             with self.db:
-                query = "UPDATE invoices SET due_minor = ? WHERE id = ?"
-                self.db.execute(query, [due_minor, self.name])
+                query = "UPDATE invoices SET booked_minor = ? WHERE id = ?"
+                self.db.execute(query, [booked, self.name])
+            self.begin_now()
             self.assertEqual(self.start(job.format(name=self.name)).wait(PATIENCE), 0)
-            self.assertEqual(self.due_and_paid(), (due_minor, 0))
+            self.assertEqual(self.due_and_paid(), (4900, 0))
 
-            bank = f"bank-{due_minor}"
-            paid = 4900 - due_minor
-            self.other.record_own_transfer(self.name, id=bank, amount_minor=paid, currency="EUR")
+            bank = f"bank-{booked}"
+            self.other.record_own_transfer(self.name, id=bank, amount_minor=booked, currency="EUR")
             self.assertEqual(self.start("update_tables(0)").wait(PATIENCE), 0)
-            self.assertEqual(self.due_and_paid(), (due_minor, paid))
+            self.assertEqual(self.due_and_paid(), (max(4900 - booked, 0), booked))
+
+    def test_a_fee_after_a_decline_is_collected(self) -> None:
+        job = """
+def job(version, send):
+    result = charge({name!r}, send, currency="EUR", customer_id="cus", version=version)
+    update_tables(0)
+    return result
+job(1, lambda _: billingd.Declined("insufficient_funds", retry_in=1))
+with db:
+    db.execute("UPDATE invoices SET total_minor = 5400")
+while not job(2, lambda _: billingd.Charged("pay_fee")).is_paid:
+    time.sleep(0.2)
+"""
+        self.add_invoice(self.name)
+        self.begin_now()
+        self.assertEqual(self.start(job.format(name=self.name)).wait(PATIENCE), 0)
+        self.assertEqual(self.due_and_paid(), (0, 5400))
+
+    def test_the_tables_learn_a_total_of_zero(self) -> None:
+        self.add_invoice(self.name)
+        self.begin_now()
+        self.client.submit_own_invoice(self.name, **DEBT, version=1)
+        self.client.submit_own_invoice(self.name, **(DEBT | {"total_minor": 0}), version=2)
+        self.assertEqual(self.start("update_tables(0)").wait(PATIENCE), 0)
+        self.assertEqual(self.due_and_paid(), (0, 0))
+
+    def test_a_slow_reader_does_not_store_an_older_state(self) -> None:
+        self.add_invoice(self.name)
+        self.begin_now()
+        self.client.submit_own_invoice(self.name, **DEBT)
+        slow = self.start(STALL_AFTER_READING + "update_tables(0)")
+        wait_until(Path(self.folder, "has-read").exists)
+        self.charge()
+        self.assertEqual(self.start("update_tables(0)").wait(PATIENCE), 0)
+        cursor = self.cursor("tables")
+        Path(self.folder, "has-read").unlink()
+        self.assertEqual(slow.wait(PATIENCE), 0)
+        self.assertEqual((self.due_and_paid(), self.cursor("tables")), ((0, 4900), cursor))
 
     def test_a_gone_cursor_leaves_the_tables_alone_until_a_person_begins_again(self) -> None:
         self.add_invoice(self.name)

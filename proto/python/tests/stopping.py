@@ -2,14 +2,10 @@
 
 import asyncio
 import os
-import re
 import signal
-import subprocess
-import sys
 import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 from typing import Any
 
 from billingd import Charged, ChargeReason, ClientStopped, LookUp, NotSent, Outcome, Permission
@@ -18,13 +14,12 @@ from charging import (
     Charging,
     Deliver,
     at_first,
-    is_listed,
     lose_request,
     network,
     state_of,
     wait_until_free,
 )
-from support import ENDPOINTS, PATIENCE, wait_until
+from support import PATIENCE
 
 # A wait that must not end with success.
 MOMENT = 0.2
@@ -163,47 +158,6 @@ class Tasks(Stopping):
         with self.assertLogs("billingd", "WARNING"):
             asyncio.run(self.client.charge_once_async(self.name, **DEBT, send=send))
         self.assert_is_paid()
-
-
-class Guide(Charging):
-    """The guide's program, with seven more charges in threads that the exit would not wait for."""
-
-    SLOW_CHARGES = f"""
-import os, sys, threading, time
-def send(permission):
-    os.write(1, b"sending\\n")
-    while not client.is_stopped:
-        time.sleep(0.01)
-    if threading.current_thread().daemon:
-        sys.stdin.read()
-    return billingd.Charged()
-for number in range(7):
-    arguments = dict({DEBT}, invoice_id=f"thread-{{number}}", send=send)
-    threading.Thread(target=client.charge_once, kwargs=arguments, daemon=True).start()
-"""
-
-    def test_sigterm_leaves_no_running_charge_to_a_person(self) -> None:
-        page = (Path(__file__).parents[3] / "docs/operate/go-live.md").read_text()
-        blocks = [block.split("```")[0] for block in page.split("```python\n")[1:]]
-        (program,) = (block for block in blocks if "SIGTERM" in block)
-        program = re.sub(r'Client\("[^"]*"', f'Client("{ENDPOINTS}", timeout={PATIENCE}', program)
-        program = program.replace("\ntry:", f"{self.SLOW_CHARGES}\ntry:")
-        command = [sys.executable, "-B", "-c", program]
-        pipe = subprocess.PIPE
-        application = self.enterContext(subprocess.Popen(command, stdin=pipe, stdout=pipe))
-        self.addCleanup(application.kill)
-        assert application.stdout
-        for _ in range(8):
-            self.assertEqual(application.stdout.readline(), b"sending\n")
-        application.terminate()
-        wait_until(lambda: state_of(self.other, "inv-64").reason is ChargeReason.PAID)
-        self.assertRaises(subprocess.TimeoutExpired, application.wait, 1)
-        printed, _errors = application.communicate(timeout=PATIENCE)
-        self.assertEqual((application.returncode, printed), (0, b"True\n"))
-        for invoice_id in (f"thread-{number}" for number in range(7)):
-            self.assertIs(state_of(self.other, invoice_id).reason, ChargeReason.PAID)
-            self.assertFalse(is_listed(invoice_id))
-        self.assertIs(state_of(self.other, "inv-65").reason, ChargeReason.OTHER_AMOUNT)
 
 
 unittest.main()

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use billing_client::OwnSubmission;
 use billing_client::v1::InvoiceStatus;
-use billing_client::{ChargeOutcome, OwnCharge};
 use billing_testkit::harness::steps::{back_up, restore};
 use jiff::Timestamp;
 
@@ -35,10 +35,8 @@ fn command(words: &str, id: &str) -> Result<String> {
 
 /// The guide's function `state`, for an invoice without entries.
 async fn state(shop: &Shop, id: &str, total_minor: i64, version: u64) -> Result<()> {
-    let charge = OwnCharge::new(id, total_minor, "EUR", &format!("cus-{id}")).version(version);
-    let send = |_| async { Ok(ChargeOutcome::not_sent("a restore")) };
-    let client = &shop.cluster.client;
-    client.charge_once(&charge, "app/1", send).await?;
+    let invoice = OwnSubmission::new(id, total_minor, "EUR", &format!("cus-{id}")).version(version);
+    shop.cluster.client.submit_own_invoice(invoice).await?;
     Ok(())
 }
 

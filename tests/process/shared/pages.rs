@@ -1,7 +1,7 @@
-//! The pages of the manual whose examples need only nodes.
+//! The pages of the manual whose examples need only nodes. The first guide's program runs until a
+//! signal, so `proto/python/tests/guides.py` tests it.
 
 pub const README: &str = include_str!("../../../README.md");
-pub const OWN_CHARGE: &str = include_str!("../../../docs/clients/own-charge.md");
 pub const WEBHOOKS: &str = include_str!("../../../docs/clients/webhooks.md");
 pub const INVOICE_CHANGES: &str = include_str!("../../../docs/clients/invoice-changes.md");
 pub const LEASES: &str = include_str!("../../../docs/clients/leases.md");

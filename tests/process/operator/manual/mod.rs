@@ -6,7 +6,7 @@ use billing_testkit::harness::manual::{Reader, has_tools_for};
 use billing_testkit::require_command;
 
 use crate::shared::pages::{
-    DAILY_WORK, GRPC, HTTP_LEASES, INVOICE_CHANGES, LEASES, OWN_CHARGE, PYTHON, README, WEBHOOKS,
+    DAILY_WORK, GRPC, HTTP_LEASES, INVOICE_CHANGES, LEASES, PYTHON, README, WEBHOOKS,
 };
 
 const GO_LIVE: &str = include_str!("../../../../docs/operate/go-live.md");
@@ -30,7 +30,6 @@ async fn the_examples_run_in_the_order_of_the_pages() -> Result<()> {
     let pages = [
         README,
         LEASES,
-        OWN_CHARGE,
         WEBHOOKS,
         INVOICE_CHANGES,
         DAILY_WORK,

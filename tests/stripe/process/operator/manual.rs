@@ -9,7 +9,7 @@ use billing_testkit::harness::{TIMEOUT, wait_until};
 use billing_testkit::{books, require_command};
 
 use crate::shared::pages::{
-    DAILY_WORK, GRPC, HTTP_LEASES, INVOICE_CHANGES, LEASES, OWN_CHARGE, PYTHON, README, WEBHOOKS,
+    DAILY_WORK, GRPC, HTTP_LEASES, INVOICE_CHANGES, LEASES, PYTHON, README, WEBHOOKS,
 };
 
 const STRIPE: &str = include_str!("../../../../docs/stripe/README.md");
@@ -65,7 +65,6 @@ async fn the_examples_of_all_pages_run_beside_a_worker() -> Result<()> {
     let pages = [
         README,
         LEASES,
-        OWN_CHARGE,
         WEBHOOKS,
         INVOICE_CHANGES,
         DAILY_WORK,
