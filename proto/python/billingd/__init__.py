@@ -3,10 +3,13 @@
 def send(permission):
     return billingd.Charged(provider.charge(permission.amount_minor, permission.key))
 
+def collect(invoice_id):
+    client.charge_once(invoice_id, **invoice, send=send)
+
 invoice = dict(total_minor=4900, currency="EUR", customer_id="cus_42")
 with billingd.Client(["127.0.0.1:7101"], provider="acme") as client:
-    while seconds := client.charge_once("inv-7", **invoice, send=send).call_again_in:
-        time.sleep(seconds)
+    client.submit_own_invoice("inv-7", **invoice)
+    client.run(collect)  # Until client.stop().
 """
 
 from ._client import Client, Holder

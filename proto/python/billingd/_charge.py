@@ -60,6 +60,7 @@ _TAKE_BACK_FOR_S = 30
 # The function has not started, so the next attempt has the shortest wait.
 _NOT_STARTED = NotSent("the permission came too late", retry_in=1)
 _STOPPED = NotSent("the client was stopped", retry_in=1)
+_TOO_MUCH = NotSent("the permission was for more than at_most_minor")
 _INTERRUPTED = Unknown("the function was interrupted")
 # After these refusals, the invoice has no open attempt.
 _CLOSED = (ChargeReason.PAID, ChargeReason.CANCELLED)
@@ -127,6 +128,16 @@ class Charge:
         self._finished = Flag()
 
     # The program's side.
+
+    @property
+    def asked_minor(self) -> int:
+        """The amount of the permission. Without one, the most that this call would charge."""
+        if self._permission:
+            return self._permission.amount_minor
+        begin = self._request.begin
+        if begin.HasField("at_most_minor"):
+            return int(min(begin.at_most_minor, begin.total_minor))
+        return int(begin.amount_minor or begin.total_minor)
 
     def run(self, send: Callable[[Permission], object]) -> ChargeResult:
         try:
@@ -232,6 +243,14 @@ class Charge:
         if self._request.running.is_stopped:
             self._returned = _STOPPED
             return False
+        begin = self._request.begin
+        if begin.HasField("at_most_minor") and permission.amount_minor > begin.at_most_minor:
+            self._returned = _TOO_MUCH
+            message = (
+                f"nothing was sent: the cluster has permitted {permission.amount_minor}, and"
+                f" at_most_minor is {begin.at_most_minor}. Upgrade all nodes to version 0.9 or later"
+            )
+            raise Refused("UNIMPLEMENTED", message)
         lease = self._request.lease
         return permission.may_send and now() < self._lease_until and not (lease and lease.lost)
 

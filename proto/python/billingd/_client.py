@@ -11,9 +11,10 @@ from typing import Any, Self
 from ._channels import Channels
 from ._charge import ChargeRequest, finish, finish_reports
 from ._context import LeaseContext, is_async, is_generator
+from ._due import DueQuery, Run
 from ._events import EventPage, read_events
 from ._flag import Flag
-from ._invoices import OwnInvoice, checked_version, entry_to_wire, invoice_from_wire
+from ._invoices import OwnInvoice, checked_version, due_at_to_wire, entry_to_wire, invoice_from_wire
 from ._lease import Lease, Request, default_holder, finish_releases
 from ._look_up import LookUp, LookUpOutcome, charge, charge_async
 from ._messages import CLASSES
@@ -26,14 +27,24 @@ from ._outcomes import (
     Outcome,
     Permission,
     checked_amount,
+    checked_sum,
+    checked_total,
     outcome_to_wire,
     state_from_wire,
     wire_text,
 )
 from ._runtime import now, prepare_green_threads
+from ._sends import SendLimit
 from ._stopping import RunningCharges
 from ._threads import Threads
-from ._values import checked_holder, checked_id, checked_provider, checked_seconds, checked_text
+from ._values import (
+    checked_count,
+    checked_holder,
+    checked_id,
+    checked_provider,
+    checked_seconds,
+    checked_text,
+)
 
 
 @dataclass(frozen=True)
@@ -62,6 +73,7 @@ class Client:
         timeout: float = 10,
         ledger: str | None = None,
         provider: str | None = None,
+        max_sends: int = 64,
     ) -> None:
         """Connects at the first call, and only to `endpoints`. Reloads files that change.
 
@@ -75,8 +87,12 @@ class Client:
         ledger: the name that `billingctl cluster status` shows. Set it in production: the client
             then uses no node of another ledger. Default: own charges stay with the ledger that
             answers first.
-        provider: your name for the payment provider, the same in all instances. The cluster then
-            pauses new attempts during that provider's outage. Default: it notices no outage.
+        provider: your name for the payment provider, the same in all instances. The cluster
+            pauses new attempts during that provider's outage. Default: none. All calls without a
+            name count as one provider.
+        max_sends: how many calls of `charge_once` run at once, with their `send` and their look-ups.
+            Keep it below your HTTP library's number of connections. Further callers wait in order,
+            which does not count towards `timeout`.
         """
         listed = endpoints.split(",") if isinstance(endpoints, str) else endpoints
         addresses = list(dict.fromkeys(checked_text("endpoint", one).strip() for one in listed))
@@ -85,11 +101,13 @@ class Client:
         self._provider = checked_provider(provider)
         self._timeout = checked_seconds("timeout", timeout)
         self._running = RunningCharges()
+        self._sends = SendLimit(checked_count("max_sends", max_sends), self._running)
         self._threads = Threads()
 
     def stop(self) -> None:
-        """Lets no further `send` start: `charge_once` raises `ClientStopped` from now on. Running
-        charges, news and leases go on. Returns at once, so a signal handler may call it."""
+        """Lets no further `send` start: `charge_once` raises `ClientStopped` from now on, and
+        `run` returns once its handlers have ended. Running charges, news and leases go on. Returns
+        at once, so a handler or a signal handler may call it."""
         self._running.stop()
 
     @property
@@ -97,7 +115,7 @@ class Client:
         return self._running.is_stopped
 
     def drain(self, timeout: float = math.inf) -> bool:
-        """Stops the client, and waits for its running charges and their reports.
+        """Stops the client, and waits for its running handlers, charges and reports.
 
         False: some still run after `timeout` seconds, or one runs in this thread, so that a wait
         would block it.
@@ -141,6 +159,7 @@ class Client:
         customer_id: str,
         send: Callable[[Permission], Outcome | Failed],
         amount_minor: int | None = None,
+        at_most_minor: int | None = None,
         holder: str | None = None,
         ttl: float | None = None,
         send_window: float | None = None,
@@ -165,11 +184,14 @@ class Client:
         After `NoAnswer` or an unknown outcome, no process charges the invoice until news, a look-up
         or a person has said what happened, unless you have set `keys_honoured`.
 
-        Call again after the result's `call_again_in`, until that is `None`. In a burst, the call
-        waits for its turn while the cluster answers other calls of this client.
+        Call it from the handler of `run`, which learns when the next call is due. In a burst, the
+        call waits for its turn: see the client's `max_sends`.
 
-        total_minor: the whole invoice in the currency's minor unit, such as cents.
-        amount_minor: what to charge, if less than the total is due. It must be what is due.
+        total_minor: the whole invoice in the currency's minor unit, such as cents. An invoice of
+            zero is paid at once.
+        at_most_minor: the total, less the transfers and credit notes that your own code has booked.
+            It may be zero or less. The permission is for what is due, if that is no more.
+        amount_minor: in place of that, the exact amount to charge. It must be what is due.
         holder: the name that operators see. Default: the client's.
         ttl: for how many seconds the lease outlasts this process, 1 to 300. Default: 30.
         send_window: for how many seconds after the permission `send` may send. Default: 60.
@@ -206,6 +228,7 @@ class Client:
             customer_id=customer_id,
             send=send,
             amount_minor=amount_minor,
+            at_most_minor=at_most_minor,
             holder=holder,
             ttl=ttl,
             send_window=send_window,
@@ -218,7 +241,8 @@ class Client:
             version=version,
             provider=provider,
         )
-        with self._running.call(is_async=False):
+        with self._running.call(is_async=False), self._sends.turn(is_async=False) as turn:
+            self._sends.wait(turn)
             return charge(request, send, look_up)
 
     async def charge_once_async(
@@ -230,6 +254,7 @@ class Client:
         customer_id: str,
         send: Callable[[Permission], Awaitable[Outcome | Failed]],
         amount_minor: int | None = None,
+        at_most_minor: int | None = None,
         holder: str | None = None,
         ttl: float | None = None,
         send_window: float | None = None,
@@ -254,6 +279,7 @@ class Client:
             customer_id=customer_id,
             send=send,
             amount_minor=amount_minor,
+            at_most_minor=at_most_minor,
             holder=holder,
             ttl=ttl,
             send_window=send_window,
@@ -266,8 +292,126 @@ class Client:
             version=version,
             provider=provider,
         )
-        with self._running.call(is_async=True):
+        with self._running.call(is_async=True), self._sends.turn(is_async=True) as turn:
+            await self._sends.wait_async(turn)
             return await charge_async(request, send, look_up)
+
+    def submit_own_invoice(
+        self,
+        invoice_id: str,
+        *,
+        total_minor: int,
+        currency: str,
+        customer_id: str,
+        version: int | None = None,
+        due_at: datetime | None = None,
+        provider: str | None = None,
+    ) -> OwnInvoice:
+        """States or corrects an invoice by the rules of `charge_once`, and charges nothing. `run`
+        gets its id once it is due. Safe to repeat: a repeat lifts no wait and no deferral.
+
+        due_at: no attempt begins before this time, which needs a time zone. Only a higher `version`
+            may name another one. Default: the recorded time, or else now.
+        provider: the name for which the invoice is due. Default: the client's.
+        """
+        fields = {
+            "total_minor": checked_total(total_minor),
+            "currency": checked_text("currency", currency),
+            "customer_id": checked_id("customer_id", customer_id),
+            "version": checked_version(version),
+            "due_at_unix_ms": due_at_to_wire(due_at),
+            "provider": checked_provider(provider) or self._provider,
+        }
+        return self._invoice_after("SubmitOwnInvoice", invoice_id, fields)
+
+    async def submit_own_invoice_async(
+        self,
+        invoice_id: str,
+        *,
+        total_minor: int,
+        currency: str,
+        customer_id: str,
+        version: int | None = None,
+        due_at: datetime | None = None,
+        provider: str | None = None,
+    ) -> OwnInvoice:
+        """As `submit_own_invoice`, without blocking the event loop."""
+        return await asyncio.to_thread(
+            self.submit_own_invoice,
+            invoice_id,
+            total_minor=total_minor,
+            currency=currency,
+            customer_id=customer_id,
+            version=version,
+            due_at=due_at,
+            provider=provider,
+        )
+
+    def run(
+        self,
+        handler: Callable[[str], object],
+        *,
+        prefix: str = "",
+        max_handlers: int = 16,
+        provider: str | None = None,
+    ) -> None:
+        """Calls `handler` in a thread with the id of each invoice that is due, until `stop` or
+        `close`. Returns once all its handlers have ended. Any number of instances may run it.
+
+        The handler reads the invoice from your database, and calls `charge_once`. Its exception is
+        logged, and the id comes again. The run also outlasts a cluster that is down or too old.
+
+        prefix: only ids that begin with this text.
+        max_handlers: how many handlers run at once. No two of them have the same id.
+        provider: only the invoices of this provider. Default: the client's.
+
+        Raises `Refused` if the cluster refuses the credentials or an argument, and `Unavailable` if
+        the endpoints have another ledger.
+        """
+        if callable(handler) and is_async(handler):
+            raise TypeError("handler would not be awaited: use `await client.run_async(...)`")
+        self._run(handler, prefix, max_handlers, provider).in_threads()
+
+    async def run_async(
+        self,
+        handler: Callable[[str], Awaitable[object]],
+        *,
+        prefix: str = "",
+        max_handlers: int = 16,
+        provider: str | None = None,
+    ) -> None:
+        """As `run`, and awaits each handler in a task.
+
+        End it with `stop`. A cancellation cancels the handlers too, so the outcome of each running
+        `send` is unknown.
+        """
+        await self._run(handler, prefix, max_handlers, provider).in_tasks()
+
+    def due_invoices(
+        self, *, prefix: str = "", limit: int = 100, wait: float = 0, provider: str | None = None
+    ) -> list[str]:
+        """Returns the ids for which a call of `charge_once` is of use now. This is only advice, so
+        an id that two callers get does no harm. An id without a following call comes again after ten
+        seconds, and then at doubling intervals of up to an hour.
+
+        prefix: only ids that begin with this text.
+        limit: the most ids to return, 1 to 1,000. Ask only for as many as you can begin at once.
+        wait: for how many seconds to wait while none is due, at most 60. The client's `timeout`
+            counts from the end of this wait.
+        provider: only the invoices of this provider. Default: the client's.
+        """
+        return self._due_query(prefix, provider).read(limit, wait, Flag())
+
+    async def due_invoices_async(
+        self, *, prefix: str = "", limit: int = 100, wait: float = 0, provider: str | None = None
+    ) -> list[str]:
+        """As `due_invoices`, without blocking the event loop. A cancellation ends the wait."""
+        query = self._due_query(prefix, provider)
+        stop = Flag()
+        try:
+            return await asyncio.to_thread(query.read, limit, wait, stop)
+        finally:
+            stop.set()
 
     def report_payment(
         self,
@@ -374,19 +518,29 @@ class Client:
         """As `cancel_own_invoice`, without blocking the event loop."""
         return await asyncio.to_thread(self.cancel_own_invoice, invoice_id, reason=reason)
 
-    def retry_own_invoice(self, invoice_id: str, *, retry_id: str) -> OwnInvoice:
+    def retry_own_invoice(
+        self, invoice_id: str, *, retry_id: str, amount_minor: int | None = None
+    ) -> OwnInvoice:
         """Allows new attempts after a final decline or a return, and ends the wait after another
         decline. Changes nothing in any other state, or while the look-ups are in question.
 
         retry_id: names the cause, such as the id of the customer's new card. Each id counts once, so
             a late repeat starts no second round.
+        amount_minor: makes this amount due on a paid invoice instead, such as a late fee. Raises
+            `Refused` unless it is the whole open sum, and only a higher total has caused it.
         """
-        fields = {"retry_id": required_id("retry_id", retry_id)}
+        if amount_minor is not None:
+            checked_amount("amount_minor", amount_minor)
+        fields = {"retry_id": required_id("retry_id", retry_id), "amount_minor": amount_minor}
         return self._invoice_after("RetryOwnInvoice", invoice_id, fields)
 
-    async def retry_own_invoice_async(self, invoice_id: str, *, retry_id: str) -> OwnInvoice:
+    async def retry_own_invoice_async(
+        self, invoice_id: str, *, retry_id: str, amount_minor: int | None = None
+    ) -> OwnInvoice:
         """As `retry_own_invoice`, without blocking the event loop."""
-        return await asyncio.to_thread(self.retry_own_invoice, invoice_id, retry_id=retry_id)
+        return await asyncio.to_thread(
+            self.retry_own_invoice, invoice_id, retry_id=retry_id, amount_minor=amount_minor
+        )
 
     def record_own_transfer(
         self,
@@ -548,6 +702,21 @@ class Client:
             raise TypeError("on_lost is not awaited: pass a plain function, such as `task.cancel`")
         return Request(self._nodes, self._holder, self._timeout, invoice_id, ttl, wait, on_lost)
 
+    def _due_query(self, prefix: str, provider: str | None) -> DueQuery:
+        provider = checked_provider(provider) or self._provider
+        return DueQuery(self._nodes, self._timeout, provider, checked_text("prefix", prefix))
+
+    def _run(
+        self, handler: Callable[[str], object], prefix: str, max_handlers: int, provider: str | None
+    ) -> Run:
+        """Refuses wrong arguments before anything is sent."""
+        if not callable(handler) or is_generator(handler):
+            raise TypeError("handler must be a function that takes an invoice's id")
+        if self._nodes.closed:
+            raise ValueError("the client is closed")
+        query = self._due_query(prefix, provider)
+        return Run(query, self._running, handler, checked_count("max_handlers", max_handlers))
+
     def _charge_request(
         self,
         invoice_id: str,
@@ -557,6 +726,7 @@ class Client:
         customer_id: str,
         send: Callable[[Permission], object],
         amount_minor: int | None,
+        at_most_minor: int | None,
         holder: str | None,
         ttl: float | None,
         send_window: float | None,
@@ -582,15 +752,21 @@ class Client:
             raise TypeError(f"sends_reference must be True or False: {sends_reference!r}")
         if amount_minor is not None:
             checked_amount("amount_minor", amount_minor)
+        if at_most_minor is not None:
+            checked_sum("at_most_minor", at_most_minor)
+            if amount_minor is not None:
+                raise ValueError("amount_minor and at_most_minor exclude each other")
         if lease and not isinstance(lease, Lease):
             raise TypeError(f"lease must be a Lease, and not {type(lease).__name__}")
         invoice_id = checked_id("invoice_id", invoice_id)
         begin = CLASSES["BeginRequest"](
             invoice_id=invoice_id,
-            total_minor=checked_amount("total_minor", total_minor),
+            total_minor=checked_total(total_minor),
+            zero_total=total_minor == 0,
             currency=checked_text("currency", currency),
             customer_id=checked_id("customer_id", customer_id),
             amount_minor=amount_minor,
+            at_most_minor=at_most_minor,
             holder=checked_holder(holder) or self._holder or default_holder(),
             ttl_ms=_milliseconds("ttl", ttl),
             token=lease.token if lease else 0,

@@ -9,10 +9,9 @@ from ._flag import Flag
 from ._messages import CLASSES
 from ._nodes import Nodes
 from ._runtime import now, prepare_green_threads
-from ._values import checked_seconds, checked_text
+from ._values import checked_count, checked_text, checked_wait
 
 _EVENTS_PER_PAGE_MAX = 1000
-_WAIT_S_MAX = 60
 _UNIX_EPOCH = datetime.fromtimestamp(0, UTC)
 
 
@@ -42,7 +41,7 @@ class EventInvoice:
     customer_id: str
     currency: str
     total_minor: int
-    """Zero, with an empty currency and customer: no `charge_once` has stated the invoice yet."""
+    """Zero, with an empty currency and customer: no call has stated the invoice yet."""
     version: int | None
     """The highest version so far."""
     credited_minor: int
@@ -111,13 +110,8 @@ def read_events(
 ) -> EventPage:
     """Checks the arguments of `Client.read_events`, and reads one page. `stop` ends the call."""
     after = checked_text("after", after)
-    if not isinstance(limit, int) or isinstance(limit, bool):
-        raise TypeError(f"limit must be an int, and not {type(limit).__name__}")
-    if not 1 <= limit <= _EVENTS_PER_PAGE_MAX:
-        raise ValueError(f"limit must be from 1 to {_EVENTS_PER_PAGE_MAX}: {limit}")
-    wait = checked_seconds("wait", wait)
-    if not 0 <= wait <= _WAIT_S_MAX:
-        raise ValueError(f"wait must be from 0 to {_WAIT_S_MAX} seconds: {wait}")
+    limit = checked_count("limit", limit, _EVENTS_PER_PAGE_MAX)
+    wait = checked_wait(wait)
     prepare_green_threads(wait)
     if wait == 0:
         return _page(nodes.call("ReadEvents", now() + timeout, stop, after=after, limit=limit))

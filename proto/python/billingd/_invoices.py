@@ -1,7 +1,7 @@
 """An invoice that the application charges itself, and the form of its changes on the wire."""
 
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import date, datetime
 from typing import Any
 
 from ._news import required_id, unix_ms
@@ -19,7 +19,7 @@ class OwnInvoice:
     state: ChargeState
     """What `charge_once` would get now. NOT_BEFORE without a wait: a permission."""
     total_minor: int
-    """Zero, with an empty currency and customer: no `charge_once` has stated the invoice yet."""
+    """Zero, with an empty currency and customer: no call has stated the invoice yet."""
     currency: str
     customer_id: str
     version: int | None
@@ -71,6 +71,17 @@ def entry_to_wire(
         "currency": checked_text("currency", currency),
         "at_unix_ms": unix_ms(at),
     }
+
+
+def due_at_to_wire(due_at: object) -> int:
+    """Zero stands for `None`. Instances in two time zones must not state two times."""
+    example = "such as datetime(2027, 2, 1, tzinfo=UTC)"
+    if isinstance(due_at, datetime):
+        if due_at.utcoffset() is None:
+            raise ValueError(f"due_at needs a time zone, {example}: {due_at}")
+    elif isinstance(due_at, date):
+        raise TypeError(f"due_at is only a day, and needs a time and a time zone, {example}")
+    return unix_ms(due_at, "due_at")
 
 
 def checked_version(version: object) -> int | None:

@@ -63,6 +63,10 @@ class Lane:
             turn.admit()
             return True
 
+    def has(self, turn: "Turn") -> bool:
+        """Whether the turn has a place, or waits for one."""
+        return turn in self._open or turn in self._waiting
+
     def withdraw(self, turn: "Turn") -> None:
         """Takes the turn out of the queue. One that has got a place keeps it."""
         with self._lock:
@@ -87,19 +91,19 @@ class Turn:
     """One call in a lane: `join`, `wait`, `check`, make the call, and always `leave`."""
 
     def __init__(self, lane: Lane, until: float) -> None:
-        self._lane = lane
+        self.lane = lane
         self._timeout = until - now()
         self._until = until
         self._start: Callable[[], bool] | None = None
-        self._is_admitted = False
+        self.is_admitted = False
         self._woken = Flag()
 
     @property
     def until(self) -> float:
         """The call's deadline. During the wait, each answer restarts the time-out."""
-        if self._is_admitted:
+        if self.is_admitted:
             return self._until
-        return max(self._until, self._lane.answered_at() + self._timeout)
+        return max(self._until, self.lane.answered_at() + self._timeout)
 
     def join(self, start: Callable[[], bool] | None = None) -> None:
         """Takes a place, or joins the queue.
@@ -108,7 +112,7 @@ class Turn:
             it, so that no place lies idle while the caller's event loop is blocked.
         """
         self._start = start
-        if self._lane.take_place(self) and not self._begin():
+        if self.lane.take_place(self) and not self._begin():
             self.leave()
 
     def wait(self, stop: Flag) -> None:
@@ -131,21 +135,21 @@ class Turn:
 
     def check(self) -> None:
         """Ends the wait, and raises `Unavailable` unless the call has got a place in time."""
-        self._lane.withdraw(self)
-        if not self._is_admitted:
+        self.lane.withdraw(self)
+        if not self.is_admitted:
             raise Unavailable("nothing was sent: no node answered while this call waited its turn")
 
     def leave(self) -> None:
         """Frees the place, or leaves the queue. A second call changes nothing."""
-        following = self._lane.pass_place_on(self)
+        following = self.lane.pass_place_on(self)
         self._start = None  # It refers to the charge that refers to this turn.
         while following and not following._begin():
-            following = self._lane.pass_place_on(following)
+            following = self.lane.pass_place_on(following)
 
     def admit(self) -> None:
         """Fixes the deadline. The lane calls it with its lock."""
         self._until = self.until
-        self._is_admitted = self._until - now() > min(_TIME_LEFT_S_MIN, self._timeout / 10)
+        self.is_admitted = self._until - now() > min(_TIME_LEFT_S_MIN, self._timeout / 10)
 
     def _must_wait(self) -> bool:
         return not self._woken.is_set() and now() < self.until
@@ -153,6 +157,6 @@ class Turn:
     def _begin(self) -> bool:
         """Wakes the caller. False: the call does not use its place."""
         start = self._start
-        has_begun = self._is_admitted and (start is None or start())
+        has_begun = self.is_admitted and (start is None or start())
         self._woken.set()
         return has_begun

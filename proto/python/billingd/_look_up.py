@@ -115,14 +115,15 @@ def charge(
     """Charges, and runs each look-up that the cluster asks for before and after that."""
     asked: list[ChargeState] = []
     while True:
-        result = Charge(request).run(send)
+        call = Charge(request)
+        result = call.run(send)
         if look_up is None or not _needs_look_up(request, result, asked):
             return result
         asked.append(result.state)
         state = None
         with _logging_failed_check(result):
             found = look_up(_question(request, result))
-            if answer := _answer_of(request, found, result.state.key):
+            if answer := _answer_of(found, call.asked_minor, result.state.key):
                 state = _send(request, result.state, answer)
         if state is None or _is_check(result) or not _may_be_free(request, state):
             return replace(result, state=state or result.state)
@@ -136,7 +137,8 @@ async def charge_async(
     """As `charge`, and awaits both functions."""
     asked: list[ChargeState] = []
     while True:
-        result = await Charge(request).run_async(send)
+        call = Charge(request)
+        result = await call.run_async(send)
         if look_up is None or not _needs_look_up(request, result, asked):
             return result
         asked.append(result.state)
@@ -144,7 +146,7 @@ async def charge_async(
         with _logging_failed_check(result):
             found = look_up(_question(request, result))
             found = await found if inspect.isawaitable(found) else found
-            if answer := _answer_of(request, found, result.state.key):
+            if answer := _answer_of(found, call.asked_minor, result.state.key):
                 state = await asyncio.to_thread(_send, request, result.state, answer)
         if state is None or _is_check(result) or not _may_be_free(request, state):
             return replace(result, state=state or result.state)
@@ -197,9 +199,8 @@ def _question(request: ChargeRequest, result: ChargeResult) -> LookUp:
     )
 
 
-def _answer_of(request: ChargeRequest, found: object, key: str) -> dict[str, Any] | None:
+def _answer_of(found: object, asked_minor: int, key: str) -> dict[str, Any] | None:
     """The answer in an `AnswerLookUpRequest`. `None`: the look-up has returned no answer."""
-    asked_minor = request.begin.amount_minor or request.begin.total_minor
     match found:
         case list():
             entries = [_entry_of(entry, asked_minor, key) for entry in found]

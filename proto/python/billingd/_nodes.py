@@ -62,6 +62,10 @@ class Stopped(Exception):
     """The caller no longer needs the answer. The request may have been applied."""
 
 
+class OtherLedger(Unavailable):
+    """Most endpoints have another ledger than the client's."""
+
+
 @dataclass
 class WaitForRoom:
     """Lets a call outlast its time-out at full nodes, while the cluster answers other calls."""
@@ -102,6 +106,9 @@ class _Call(NamedTuple):
     stop: Flag
     has_free_copies: bool
     wait_for_room: WaitForRoom | None = None
+    copy_at: float = 0
+    """Before this time, a silent node causes no copy."""
+    raises_other_ledger: bool = False
 
 
 class _Traffic:
@@ -157,6 +164,15 @@ class Nodes:
         place in a lane, and its copies are free. `request` makes each copy."""
         return self._answer(_Call(method, request, stop, has_free_copies=True), until)[0]
 
+    def poll(
+        self, method: str, request: Callable[[], bytes], copy_at: float, until: float, stop: Flag
+    ) -> Any:
+        """As `wait_for`, for a request that takes work from a queue. The work in a second answer
+        would be delayed, so a silent node causes no copy before `copy_at`. The caller repeats this
+        call without end, so it gets `OtherLedger` as soon as that is known."""
+        call = _Call(method, request, stop, True, copy_at=copy_at, raises_other_ledger=True)
+        return self._answer(call, until)[0]
+
     def renew(self, invoice_id: str, token: int, until: float, stop: Flag) -> tuple[Any, float]:
         """As `call` for a renewal. Returns the lease, and when the answered request left."""
         request = CLASSES["RenewLeaseRequest"](invoice_id=invoice_id, token=token)
@@ -204,23 +220,24 @@ class Nodes:
         while True:
             folder = self._folder
             if folder is None:
-                folder = self._folder = self._choose_cluster(until, call.stop)
+                folder = self._folder = self._choose_cluster(until, call)
             reply = self._first_answer(call, folder if len(self.endpoints) > 1 else "", until)
             if reply.kind is _Kind.ANSWERED:
                 self._folder = reply.folder or folder
                 return response_class(call.method).FromString(reply.response), reply.sent_at
             self._folder = None  # Most endpoints have new folders, as after a restore.
 
-    def _choose_cluster(self, until: float, stop: Flag) -> str:
+    def _choose_cluster(self, until: float, call: _Call) -> str:
         """Returns a folder that most endpoints know, or to which none objects."""
+        status = _status_call(call.stop)._replace(raises_other_ledger=call.raises_other_ledger)
         objectors: list[int] = []
         while True:
-            folder = self._first_answer(_status_call(stop), "", until).folder
+            folder = self._first_answer(status, "", until).folder
             if len(self.endpoints) == 1:
                 return folder
             replies: dict[int, _Reply] = {}
             end = now() + min(_OBJECT_WITHIN_S, (until - now()) / 2)
-            with closing(self._replies(_status_call(stop), folder, end)) as arriving:
+            with closing(self._replies(status, folder, end)) as arriving:
                 for node, reply in arriving:
                     replies[node] = reply
                     if len(_nodes_with(_Kind.ANSWERED, replies)) >= self._majority:
@@ -234,7 +251,7 @@ class Nodes:
             if until - now() < _OBJECT_WITHIN_S:
                 listed = ", ".join(self.endpoints[node] for node in objectors)
                 raise Unavailable(f"{listed}: of another cluster than the other endpoints")
-            stop.wait(COPY_AFTER_SILENCE_S)
+            call.stop.wait(COPY_AFTER_SILENCE_S)
 
     def _first_answer(self, call: _Call, folder: str, until: float) -> _Reply:
         """Returns the first response, or an objection to the folder once most nodes have made it.
@@ -253,6 +270,9 @@ class Nodes:
                     raise _refusal(reply)
                 if len(_nodes_with(_Kind.FOREIGN, replies)) >= self._majority:
                     return reply
+                others = _nodes_with(_Kind.OTHER_LEDGER, replies)
+                if call.raises_other_ledger and len(others) >= self._majority:
+                    raise OtherLedger(f"{self.endpoints[node]}: {reply.message}")
                 if all(_is_of_no_use(replies.get(one)) for one in range(len(self.endpoints))):
                     _raise_denial(replies)
         if len(_nodes_with(_Kind.DENIED, replies)) >= self._majority:
@@ -314,6 +334,8 @@ class Nodes:
                         first = idle + 1
                         follows_silence = True
                     send_at = now() + (delay or COPY_AFTER_SILENCE_S)
+                    if copies:
+                        send_at = max(send_at, call.copy_at)
                 try:
                     node = finished.get(timeout=max(0, min(send_at, until) - now()))
                 except queue.Empty:

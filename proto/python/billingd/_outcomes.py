@@ -47,7 +47,7 @@ class Declined:
     """The provider's code, such as `insufficient_funds`."""
     _: KW_ONLY
     retry_in: float | None = None
-    """Seconds until the next attempt. `None`: a minute, doubled with each decline."""
+    """Seconds until the next attempt. `None`: 1, 1, 2, 2, 2, 3 and 3 days."""
     never: bool = False
     """No further attempt follows, and the invoice needs a person."""
 
@@ -180,7 +180,7 @@ class ChargeReason(enum.Enum):
     """The provider seems to be down, or an operator has paused charges, or has not allowed them yet
     after a restore."""
     OTHER_AMOUNT = 8
-    """Another amount is due, for example after a part payment."""
+    """Another amount is due than `amount_minor`, or more than `at_most_minor`."""
     PENDING = 9
     """The provider has accepted a payment, and has not decided yet."""
     OUTDATED = 10
@@ -211,7 +211,7 @@ class ChargeState:
     """The reference of `key`."""
     total_minor: int = 0
     """The recorded total, if the invoice has a version, and in `Refused.state`. With PAID, it may be
-    more than was paid. Only a person can then make the difference due."""
+    more than was paid. `Client.retry_own_invoice` with an amount makes the difference due."""
     # `ChargeResult` shows these two. The defaults are for a state that an application's test builds.
     _call_again_in: float = field(default=10, repr=False, compare=False)
     _needs_person: bool = field(default=False, repr=False, compare=False)
@@ -231,13 +231,13 @@ class ChargeResult:
 
     @property
     def is_paid(self) -> bool:
-        """Whether the invoice is paid, by this call or before."""
+        """Whether the invoice is paid or overpaid, by this call or before."""
         return self.state.reason is ChargeReason.PAID
 
     @property
     def call_again_in(self) -> float | None:
-        """Seconds until you should read the invoice and call again, at most an hour. `None`: the
-        invoice is paid or cancelled."""
+        """Without `Client.run`: seconds until you should read the invoice and call again, at most an
+        hour. `None`: the invoice is paid or cancelled."""
         if self.state.reason in (ChargeReason.PAID, ChargeReason.CANCELLED):
             return None
         return self.state._call_again_in
@@ -272,10 +272,25 @@ def state_from_wire(state: Any) -> ChargeState:
 
 def checked_amount(name: str, amount: object) -> int:
     """Refuses all but a positive `int`. On the wire, zero would stand for the whole amount."""
+    amount = checked_sum(name, amount)
+    if amount <= 0:
+        raise ValueError(f"{name} must be above zero: {amount}")
+    return amount
+
+
+def checked_total(total: object) -> int:
+    total = checked_sum("total_minor", total)
+    if total < 0:
+        raise ValueError(f"total_minor must not be negative: {total}")
+    return total
+
+
+def checked_sum(name: str, amount: object) -> int:
+    """Takes any `int` that fits the wire, also zero or less."""
     if not isinstance(amount, int) or isinstance(amount, bool):
         raise TypeError(f"{name} must be an int in the minor unit, such as cents: {amount!r}")
-    if not 0 < amount <= _INT64_MAX:
-        raise ValueError(f"{name} must be above zero, and fit into 64 bits: {amount}")
+    if abs(amount) > _INT64_MAX:
+        raise ValueError(f"{name} must fit into 64 bits: {amount}")
     return amount
 
 

@@ -28,7 +28,8 @@ class _Work(NamedTuple):
 
 
 class RunningCharges:
-    """The calls of `charge_once` of one client, and their threads, which can outlast them."""
+    """One client's handlers, its calls of `charge_once`, and their threads, which can outlast
+    the calls."""
 
     def __init__(self) -> None:
         self.is_stopped = False
@@ -42,7 +43,7 @@ class RunningCharges:
 
     @contextmanager
     def call(self, is_async: bool) -> Iterator[None]:
-        """Counts a call with its look-up as running."""
+        """Counts a handler, or a call with its look-up, as running."""
         ended = Flag()
         task = asyncio.current_task() if is_async else None
         try:

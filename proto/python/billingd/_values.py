@@ -11,6 +11,9 @@ import uuid
 from datetime import timedelta
 from decimal import Decimal
 
+# The longest wait that a node accepts for events and due invoices.
+_NODE_WAIT_S_MAX = 60
+
 
 def checked_id(name: str, value: object) -> str:
     """The text of an id. An integer or a UUID is the same id as its `str`.
@@ -44,7 +47,7 @@ def checked_holder(holder: object) -> str | None:
 
 
 def checked_provider(provider: object) -> str | None:
-    """Refuses an empty name, because the cluster would take it for none, and notice no outage."""
+    """Refuses an empty name, because the cluster would take it for none."""
     if provider is None:
         return None
     name = checked_text("provider", provider)
@@ -67,6 +70,23 @@ def checked_seconds(name: str, value: object) -> float:
     if math.isnan(seconds):
         raise ValueError(f"{message}, and this {type(value).__name__} is none")
     return seconds
+
+
+def checked_wait(wait: object) -> float:
+    """The seconds for which a read waits at the node."""
+    seconds = checked_seconds("wait", wait)
+    if not 0 <= seconds <= _NODE_WAIT_S_MAX:
+        raise ValueError(f"wait must be from 0 to {_NODE_WAIT_S_MAX} seconds: {seconds}")
+    return seconds
+
+
+def checked_count(name: str, count: object, most: float = math.inf) -> int:
+    if not isinstance(count, int) or isinstance(count, bool):
+        raise TypeError(f"{name} must be an int, and not {type(count).__name__}")
+    if not 1 <= count <= most:
+        bounds = "at least 1" if most == math.inf else f"from 1 to {most}"
+        raise ValueError(f"{name} must be {bounds}: {count}")
+    return count
 
 
 def checked_flag(name: str, value: object) -> bool:

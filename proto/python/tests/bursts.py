@@ -58,7 +58,7 @@ class Bursts(Charging):
             unused = self.enterContext(socket.socket())
             unused.bind(("127.0.0.1", 0))
             endpoints.append(f"127.0.0.1:{unused.getsockname()[1]}")
-        self.client = billingd.Client(endpoints, timeout=PATIENCE)
+        self.client = billingd.Client(endpoints, timeout=PATIENCE, max_sends=2 * CROWD)
         self.addCleanup(self.client.close)
         # The node, the method and the invoice of each request.
         self.requests: list[tuple[int, str, str]] = []
@@ -190,6 +190,9 @@ class Lanes(Bursts):
             self.assertGreaterEqual(time.monotonic() - started, 3)
             return await results
 
+        self.other = self.enterContext(
+            billingd.Client(ENDPOINTS, timeout=PATIENCE, max_sends=CROWD)
+        )
         blocking = self.provider.charge
         self.assertTrue(all(result.is_paid for result in asyncio.run(main())))
 

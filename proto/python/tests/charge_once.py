@@ -67,7 +67,9 @@ class Outcomes(Charging):
         for number, value in enumerate(values):
             with self.subTest(value=value):
                 self.name = f"value-{number}"
-                self.assertIsInstance(self.charge(returning(value)).outcome, Unknown)
+                # With one provider, these outcomes would pause the later charges.
+                result = self.charge(returning(value), provider=self.name)
+                self.assertIsInstance(result.outcome, Unknown)
                 self.assertEqual(self.assert_is_refused(ChargeReason.OUTCOME_UNKNOWN).holder, "ana")
         self.assertRaises(RuntimeError, coroutine.send, None)
         self.assertEqual(list(generator), [])
@@ -132,8 +134,10 @@ class Refusals(Charging):
         wrong: list[dict[str, Any]] = [
             {name: value}
             for name in ("total_minor", "amount_minor")
-            for value in (49.0, Decimal(49), True, "49", 0, -1)
+            for value in (49.0, Decimal(49), True, "49", -1, 2**63)
         ]
+        wrong += [{"at_most_minor": value} for value in (49.0, True, "49", 2**63)]
+        wrong += [{"amount_minor": 0}, {"amount_minor": 4900, "at_most_minor": 4900}]
         wrong += [{"send": send} for send in (self.provider.charge_async, generator, Charged())]
         wrong += [{"keys_honoured": True}, {"ttl": 0}, {"report_for": None}, {"request_id": b"1"}]
         with network(self.client, "Begin", at_first()) as begins:

@@ -2,6 +2,7 @@
 
 import asyncio
 import unittest
+import uuid
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
@@ -24,6 +25,8 @@ class Threads(Charging):
         """The kind of the reported outcome, and whether the function has ended."""
         self.invoices += 1
         name = f"{type(self).__name__}-{self.name}-{self.invoices}"
+        # With one provider, the unknown outcomes would pause the later charges.
+        arguments["provider"] = f"provider-{uuid.uuid4()}"
         with network(self.client, "Finish", at_first()) as reports:
             with suppress(BaseException):
                 self.run_charge(name, send, **arguments)

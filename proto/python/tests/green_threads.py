@@ -163,6 +163,20 @@ assert all(task.value.is_paid for task in tasks) and len(sent) == 200
             with self.subTest(start):
                 run(start + CHARGE + program.replace("crowd", f"crowd-{start.index('gevent')}"))
 
+    def test_a_run_handles_its_invoices_in_greenlets(self) -> None:
+        program = """
+def collect(invoice_id):
+    charge(invoice_id, send=partial(send, seconds=0.1))
+    if len(sent) == 20:
+        client.stop()
+task = gevent.spawn(client.run, collect, prefix="run-", max_handlers=4)
+for number in range(20):
+    client.submit_own_invoice(f"run-{number}", **charge.keywords)
+task.get()
+assert len({permission.invoice_id for permission in sent}) == 20
+"""
+        run(PATCH + CLIENT + CHARGE + program)
+
     def test_a_killed_greenlet_reports_unknown(self) -> None:
         program = """
 import unittest.mock

@@ -35,8 +35,9 @@ class Outage(Charging):
     def test_a_call_can_name_the_provider_alone(self) -> None:
         self.assertIn("solo", self.fail_until_paused(self.client, provider="solo").state.message)
 
-    def test_nothing_is_paused_without_a_name(self) -> None:
-        self.assertRaisesRegex(LookupError, "no pause", self.fail_until_paused, self.client)
+    def test_calls_without_a_name_are_paused_too(self) -> None:
+        paused = self.fail_until_paused(self.client)
+        self.assertIs(paused.state.reason, billingd.ChargeReason.PAUSED)
 
     def test_a_wrong_name_is_refused_before_anything_is_sent(self) -> None:
         for name in "", "two words", "é", "x" * 65:

@@ -7,10 +7,14 @@ import unittest
 import uuid
 from datetime import UTC, datetime
 from typing import Any
+from unittest import mock
 
 import billingd
 from billingd import ChargeReason
+from billingd._channels import Channels
+from billingd._messages import CLASSES
 from charging import (
+    DEBT,
     Charging,
     at_first,
     is_listed,
@@ -50,6 +54,18 @@ class Versions(Charging):
         self.assertTrue(is_listed(self.name))
         self.assertTrue(self.client.get_own_invoice(self.name).needs_person)
         self.assertEqual(self.amounts(), [4900])
+
+    def test_a_retry_with_its_amount_collects_a_fee_after_the_payment(self) -> None:
+        self.charge(version=1)
+        self.charge(total_minor=5400, version=2)
+        retry = self.client.retry_own_invoice
+        self.assertRaises(ValueError, retry, self.name, retry_id="fee", amount_minor=0)
+        self.assertRaises(billingd.Refused, retry, self.name, retry_id="fee", amount_minor=400)
+        awaited = self.client.retry_own_invoice_async(self.name, retry_id="fee", amount_minor=500)
+        self.assertEqual(asyncio.run(awaited).due_minor, 500)
+        result = self.charge(total_minor=5400, at_most_minor=5400, version=2)
+        self.assertEqual((result.is_paid, result.needs_person), (True, False))
+        self.assertEqual(self.amounts(), [4900, 500])
 
     def test_a_lower_total_after_the_payment_is_the_sum_to_refund(self) -> None:
         payment_id = self.charge(version=1, customer_id=self.name).state.payment_id
@@ -152,6 +168,62 @@ class Changes(Charging):
         self.charge(DECLINED_FOR_GOOD, version=0)
         invoice = asyncio.run(change())
         self.assertEqual((invoice.due_minor, invoice.version), (0, 0))
+
+
+class Amounts(Charging):
+    def transfer(self, amount_minor: int) -> None:
+        self.client.record_own_transfer(
+            self.name, id=self.name, amount_minor=amount_minor, currency="EUR"
+        )
+
+    def test_a_total_of_zero_is_paid_and_sends_nothing(self) -> None:
+        for _ in range(2):
+            result = self.charge(total_minor=0, at_most_minor=0)
+            self.assertEqual((result.is_paid, result.call_again_in), (True, None))
+            self.assertFalse(result.needs_person)
+        self.assertFalse(self.provider.payments)
+        free: dict[str, Any] = DEBT | {"total_minor": 0}
+        invoice = self.client.submit_own_invoice(f"{self.name}-submitted", **free)
+        self.assertIs(invoice.state.reason, ChargeReason.PAID)
+
+    def test_an_overpaid_invoice_is_paid(self) -> None:
+        self.charge(customer_id=self.name)
+        self.transfer(4900)
+        self.assertTrue(self.charge(customer_id=self.name).is_paid)
+
+    def test_the_permission_is_for_what_is_due_if_that_is_no_more(self) -> None:
+        self.transfer(2000)
+        for at_most_minor in 2899, 0, -100:
+            state = self.charge(at_most_minor=at_most_minor).state
+            self.assertEqual((state.reason, state.due_minor), (ChargeReason.OTHER_AMOUNT, 2900))
+        send = self.provider.charge_async
+        charge = self.client.charge_once_async(self.name, **DEBT, at_most_minor=4900, send=send)
+        self.assertTrue(asyncio.run(charge).is_paid)
+        self.assertEqual([payment.amount_minor for payment in self.provider.payments], [2900])
+
+    def test_a_check_compares_a_spelled_amount_with_that_of_the_permission(self) -> None:
+        paid = billingd.Charged("pay-spelled", amount_minor="2900")  # type: ignore[arg-type]
+        answers = iter([billingd.NoPayment(), paid])
+        self.transfer(2000)
+        look_up = {"look_up": lambda _: next(answers), "in_flight": 3600, "provider": "spells"}
+        with self.assertNoLogs("billingd"):
+            self.assertTrue(self.charge(returning(paid), at_most_minor=4900, **look_up).is_paid)
+        self.assertEqual(list(answers), [])
+
+    def test_a_node_that_ignores_at_most_minor_charges_nothing(self) -> None:
+        send = Channels.send
+
+        def forget(channels: Channels, node: int, path: str, request: bytes, timeout: float) -> Any:
+            if path.endswith("/Begin"):
+                begin = CLASSES["BeginRequest"].FromString(request)
+                begin.ClearField("at_most_minor")
+                request = begin.SerializeToString()
+            return send(channels, node, path, request, timeout)
+
+        with mock.patch.object(Channels, "send", forget):
+            self.assertRaisesRegex(billingd.Refused, "Upgrade", self.charge, at_most_minor=0)
+        self.assertFalse(self.provider.payments)
+        self.assert_is_refused(ChargeReason.NOT_BEFORE)
 
 
 class Instalments(Charging):

@@ -9,7 +9,6 @@ from datetime import UTC, datetime, timedelta, timezone
 from functools import partial
 from pathlib import Path
 from typing import Any
-from unittest import mock
 from uuid import uuid4
 
 import billingd
@@ -87,7 +86,7 @@ class Debits(Payments):
         state = self.report(Failed("PM-first", "insufficient_funds"))
         self.assertEqual((state.reason, state.payment_id), (ChargeReason.PENDING, "PM-second"))
 
-    def test_a_closed_account_is_debited_eight_times_and_then_listed(self) -> None:
+    def test_a_closed_account_is_debited_three_times_and_then_listed(self) -> None:
         debits: list[str] = []
 
         def send(_: Permission) -> Pending:
@@ -101,7 +100,7 @@ class Debits(Payments):
             return state.reason is ChargeReason.NEEDS_PERSON
 
         wait_until(needs_person)
-        self.assertEqual(len(debits), 8)
+        self.assertEqual(len(debits), 3)
         self.assertTrue(is_listed(self.name))
 
     def test_a_failure_after_a_clerks_charged_is_a_question(self) -> None:
@@ -374,12 +373,12 @@ class Guide(unittest.TestCase):
         program = first_program("own-charge.md")
         program = re.sub(r'Client\("[^"]*"', f'Client("{ENDPOINTS}", timeout={PATIENCE}', program)
         program = program.replace("in_flight=36 * 3600", "in_flight=1, send_window=3")
-        functions, _loop = program.split("for instance in")
-        self.program: dict[str, Any] = {"print": lambda *_: None}
-        functions += first_program("webhooks.md")
-        exec(functions, self.program)  # noqa: S102, the page is the subject of the test.
+        program = program.replace('provider="acme"', f'provider="acme-{uuid4()}"')
+        self.program: dict[str, Any] = {"__name__": "shop", "print": lambda *_: None}
+        program += first_program("webhooks.md")
+        exec(program, self.program)  # noqa: S102, the page is the subject of the test.
         self.enterContext(self.program["client"])
-        self.program.update(pay=self.pay, search=self.search, logging=mock.Mock())
+        self.program.update(pay=self.pay, search=self.search)
         self.books: dict[str, dict[str, Any]] = {}
         self.is_down = False
         self.refused = 0
@@ -397,10 +396,13 @@ class Guide(unittest.TestCase):
     def search(self, invoice_id: str) -> list[dict[str, Any]]:
         return [row for row in self.books.values() if row["invoice_id"] == invoice_id]
 
-    def collect(self, invoice_id: str) -> Any:
-        row = {"total_minor": 4900, "version": 1, "is_paid": False}
+    def add(self, invoice_id: str) -> None:
+        row = {"debt": DEBT | {"version": 1}, "due_at": None, "is_paid": False}
         self.program["invoices"].setdefault(invoice_id, row)
-        return self.program["collect"](invoice_id)
+
+    def collect(self, invoice_id: str) -> None:
+        self.add(invoice_id)
+        self.program["collect"](invoice_id)
 
     def has_charged(self, invoices: list[str]) -> bool:
         for invoice_id in invoices:
@@ -409,8 +411,8 @@ class Guide(unittest.TestCase):
 
     def test_an_unexpected_answer_is_looked_up_and_not_charged_again(self) -> None:
         self.program["pay"] = lambda **request: self.pay(**request) | {"status": "server_error"}
-        self.assertEqual(self.collect("unexpected"), 60)
-        self.assertIsNone(self.collect("unexpected"))
+        self.assertRaises(ValueError, self.collect, "unexpected")
+        self.collect("unexpected")
         self.assertTrue(self.program["invoices"]["unexpected"]["is_paid"])
         self.assertEqual(len(self.books), 1)
 
@@ -422,24 +424,25 @@ class Guide(unittest.TestCase):
 
     def test_nothing_is_charged_while_the_search_fails(self) -> None:
         self.program["search"] = raising(ConnectionRefusedError())
-        self.assertEqual(self.collect("unsearched"), 60)
+        self.assertRaises(ConnectionRefusedError, self.collect, "unsearched")
         self.assertFalse(self.books)
 
     def test_the_run_goes_on_by_itself_after_an_outage(self) -> None:
         invoices = [f"down-{number}" for number in range(60)]
-        collect = self.program["collect"]
-
-        def collect_sooner(invoice_id: str) -> float | None:
-            """The provider is back after the first pass. No wait is longer than a second."""
-            self.is_down = invoice_id not in self.program["invoices"]
-            row = {"total_minor": 4900, "version": 1, "is_paid": False}
-            self.program["invoices"].setdefault(invoice_id, row)
-            seconds = collect(invoice_id)
-            return None if seconds is None else min(seconds, 1)
-
-        self.program["collect"] = collect_sooner
-        self.program["run"](invoices)
-        self.assertIn(self.refused, range(10, 16))
+        client = self.program["client"]
+        for invoice_id in invoices:
+            self.add(invoice_id)
+            self.program["submit"](invoice_id)
+        self.is_down = True
+        with ThreadPoolExecutor(1) as pool:
+            run = pool.submit(client.run, self.program["collect"], max_handlers=1)
+            try:
+                wait_until(lambda: self.refused >= 10)
+                self.is_down = False
+                wait_until(lambda: all(row["is_paid"] for row in self.program["invoices"].values()))
+            finally:
+                client.stop()
+            run.result()
         self.assertCountEqual([payment["invoice_id"] for payment in self.books.values()], invoices)
         self.assertNotIn("down-", billingctl("invoice", "list", "--needs-person", "-o", "name"))
 
@@ -470,7 +473,7 @@ class Guide(unittest.TestCase):
             self.assertEqual((invoice.returned_minor, invoice.due_minor), (lost, lost))
             self.assertEqual(is_listed("disputed"), kind == "chargeback")
         client.retry_own_invoice("disputed", retry_id="card_2")
-        self.assertIsNone(self.collect("disputed"))
+        self.assertTrue(self.has_charged(["disputed"]))
         self.assertEqual(len(self.books), 1)
 
     def test_a_failed_debit_that_the_provider_will_retry_is_pending(self) -> None:

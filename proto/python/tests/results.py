@@ -40,10 +40,10 @@ class Failures(Charging):
         declined = reports[0].declined
         self.assertEqual((declined.payment_id, declined.retry_in_ms), ("PM-mapped", 0))
         self.assertIs(result.state.reason, ChargeReason.NOT_BEFORE)
-        self.assertLessEqual(result.state.wait, 60)
+        self.assertAlmostEqual(result.state.wait, 24 * HOUR, delta=HOUR)
         state = self.client.report_payment(self.name, status_of("PM-mapped"))
         self.assertIs(state.reason, ChargeReason.NOT_BEFORE)
-        self.assertLessEqual(state.wait, 60)
+        self.assertLessEqual(state.wait, result.state.wait)
 
     def test_a_task_may_return_a_failure_with_its_wait(self) -> None:
         async def send(_: Permission) -> PaymentStatus:

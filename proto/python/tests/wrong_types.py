@@ -177,6 +177,8 @@ class Outcomes(Charging):
     def report_of(self, build: Callable[[], object]) -> Any:
         """Builds the outcome inside `send`, where an exception would make it unknown."""
         self.name = str(uuid4())
+        # With one provider, the unknown outcomes would pause the later charges.
+        self.client._provider = self.name
         with network(self.client, "Finish", at_first()) as reports:
             self.result = self.charge(lambda _: build())
         return reports[0]

@@ -149,6 +149,18 @@ async fn more_callers_wait_their_turn_and_send_few_copies() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs Python"]
+async fn a_burst_runs_no_more_than_max_sends_at_once() -> Result<()> {
+    passes_with_one_node("max_sends.py").await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn a_run_handles_each_due_invoice_until_it_is_stopped() -> Result<()> {
+    passes_with_one_node("due.py").await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
 async fn a_failure_is_a_decline_and_a_result_says_when_to_call_again() -> Result<()> {
     passes_with_one_node("results.py").await
 }
@@ -291,6 +303,15 @@ async fn the_guides_loops_follow_the_events_through_a_killed_leader() -> Result<
         .env("BILLINGD_PROGRAM", binary("billingd")?)
         .env("LEADER_PROCESS", cluster.node(leader)?.pid().to_string());
     passes(python, &mut cluster).await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn the_first_guides_charge_once_with_run_with_celery_and_at_a_checkout() -> Result<()> {
+    if python_with("celery").is_none() {
+        return Ok(());
+    }
+    passes_with_one_node("guides.py").await
 }
 
 #[tokio::test]
