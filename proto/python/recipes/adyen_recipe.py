@@ -17,6 +17,7 @@ import billingd
 from .common import Invoice, News, billing
 
 api = Adyen.Adyen(xapikey=os.environ["ADYEN_API_KEY"], platform="test")
+PROVIDER = "adyen"
 MERCHANT_ACCOUNT = os.environ["ADYEN_MERCHANT_ACCOUNT"]
 HMAC_KEY = os.environ["ADYEN_HMAC_KEY"]
 RETURN_URL = os.environ["ADYEN_RETURN_URL"]  # Required, although no customer is redirected.
@@ -38,7 +39,7 @@ def collect(invoice: Invoice) -> billingd.ChargeResult:
     return billing.charge_once(
         invoice.id, total_minor=invoice.total_minor, currency=invoice.currency,
         customer_id=invoice.customer_id, version=invoice.version, send=partial(send, invoice),
-        provider="adyen", sends_reference=True,
+        at_most_minor=invoice.rest_minor, provider=PROVIDER, sends_reference=True,
         keys_honoured=7 * 86400,  # Only if all instances use one region.
     )  # fmt: skip
 
@@ -77,6 +78,10 @@ def send(invoice: Invoice, permission: billingd.Permission) -> billingd.Outcome 
 def news_of(payment_id: str, item: dict[str, Any]) -> News | None:
     # All events of a dispute have one `pspReference`, and so have those of a refund.
     own_id, amount = item["pspReference"], item["amount"]["value"]
+    attempt = attempts.get(payment_id) or attempts.get(item["merchantReference"])
+    reference = attempt[1] if attempt else None
+    # A payment at your checkout cannot run again once it has ended, so no attempt waits for it.
+    retry_in = None if reference else 0
     match item["eventCode"], item["success"]:
         case "AUTHORISATION", "true":
             currency = item["amount"]["currency"]
@@ -84,15 +89,16 @@ def news_of(payment_id: str, item: dict[str, Any]) -> News | None:
         case "AUTHORISATION", "false":
             reason = item.get("reason") or "Refused"
             # A card at your checkout says nothing about the stored one.
-            _, reference = attempts.get(item["merchantReference"], (None, None))
             never = reference is not None and reason in FINAL_REASONS
-            return billingd.Failed(payment_id, reason, never=never)
+            return billingd.Failed(payment_id, reason, retry_in=retry_in, never=never)
         case "OFFER_CLOSED", "true":  # The customer has left your checkout.
-            return billingd.Failed(payment_id, "OFFER_CLOSED")
+            return billingd.Failed(payment_id, "OFFER_CLOSED", retry_in=retry_in)
         case "CAPTURE", "false":  # billingd asks a person about a failure after a success.
             return billingd.Failed(payment_id, "CAPTURE_FAILED")
-        case "CAPTURE_FAILED" | "CANCELLATION" | "TECHNICAL_CANCEL" | "EXPIRE", "true":
-            return billingd.Failed(payment_id, item["eventCode"])
+        case "CAPTURE_FAILED", "true":
+            return billingd.Failed(payment_id, "CAPTURE_FAILED")
+        case "CANCELLATION" | "TECHNICAL_CANCEL" | "EXPIRE", "true":
+            return billingd.Failed(payment_id, item["eventCode"], retry_in=retry_in)
         case "SETTLED_REVERSED", "true":  # The money has never reached Adyen.
             return billingd.Returned(payment_id, return_id=own_id, amount_minor=amount)
         case (

@@ -12,6 +12,7 @@ from gocardless_pro import Client, errors, webhooks  # type: ignore[import-untyp
 from .common import MOMENT, Dated, Invoice, News, billing, is_asked_for
 
 api = Client(os.environ["GOCARDLESS_ACCESS_TOKEN"], environment="sandbox")
+PROVIDER = "gocardless"
 WEBHOOK_SECRET = os.environ["GOCARDLESS_WEBHOOK_SECRET"]
 RUNNING = ("pending_customer_approval", "pending_submission", "submitted")
 LACK_OF_FUNDS = ("insufficient_funds", "refer_to_payer")
@@ -24,8 +25,8 @@ def collect(invoice: Invoice) -> billingd.ChargeResult:
     return billing.charge_once(
         invoice.id, total_minor=invoice.total_minor, currency=invoice.currency,
         customer_id=invoice.customer_id, version=invoice.version, send=partial(send, invoice),
-        provider="gocardless", sends_reference=True, look_up=partial(look_up, invoice),
-        in_flight=36 * 3600,
+        at_most_minor=invoice.rest_minor, provider=PROVIDER, sends_reference=True,
+        look_up=partial(look_up, invoice), in_flight=36 * 3600,
     )  # fmt: skip
 
 
@@ -102,9 +103,12 @@ def news_of(payment: Any, event: Any) -> News | None:
             return pending(payment)
         case "failed" | "cancelled" | "customer_approval_denied":
             cause = event.details.cause
-            # A failure at your checkout says nothing about the invoice's mandate.
-            never = "reference" in payment.metadata and cause not in LACK_OF_FUNDS
-            return billingd.Failed(payment.id, cause, never=never)
+            if "reference" in payment.metadata:
+                return billingd.Failed(payment.id, cause, never=cause not in LACK_OF_FUNDS)
+            # A failure at your checkout says nothing about the invoice's mandate. The next attempt
+            # waits a day only after `failed`, because only that payment can be submitted again.
+            retry_in = None if event.action == "failed" else 0
+            return billingd.Failed(payment.id, cause, retry_in=retry_in)
         case "charged_back":
             return returned(return_id=chargeback_id)
         case "chargeback_cancelled":

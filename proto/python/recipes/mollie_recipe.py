@@ -18,6 +18,7 @@ from .common import DECIMALS, MOMENT, Dated, Invoice, billing, is_asked_for
 
 api = Client(retry=0)
 api.set_api_key(os.environ["MOLLIE_API_KEY"])
+PROVIDER = "mollie"
 WEBHOOK_URL = os.environ["MOLLIE_WEBHOOK_URL"]
 FINAL_CARD_REASONS = {
     "authentication_required", "card_expired", "inactive_card", "invalid_account",
@@ -30,8 +31,8 @@ def collect(invoice: Invoice) -> billingd.ChargeResult:
     result = billing.charge_once(
         invoice.id, total_minor=invoice.total_minor, currency=invoice.currency,
         customer_id=invoice.customer_id, version=invoice.version, send=partial(send, invoice),
-        provider="mollie", sends_reference=True, look_up=partial(look_up, invoice),
-        in_flight=36 * 3600,
+        at_most_minor=invoice.rest_minor, provider=PROVIDER, sends_reference=True,
+        look_up=partial(look_up, invoice), in_flight=36 * 3600,
     )  # fmt: skip
     # No look-up runs for a payment without an attempt, and an old job's has another `webhookUrl`.
     if result.state.reason is billingd.ChargeReason.PENDING and not result.state.key:
@@ -87,8 +88,10 @@ def status_of(payment: Any) -> billingd.PaymentStatus:
     else:
         code = details.get("failureReason") or payment.status
         is_final = code in FINAL_CARD_REASONS
-    # A failure at your checkout says nothing about the mandate.
-    return billingd.Failed(payment.id, code, never=is_final and bool(reference_of(payment)))
+    if reference_of(payment):
+        return billingd.Failed(payment.id, code, never=is_final)
+    # A failure at your checkout says nothing about the mandate, and that payment cannot run again.
+    return billingd.Failed(payment.id, code, retry_in=0)
 
 
 def all_of(resource: Any) -> Iterator[Any]:

@@ -17,6 +17,7 @@ from .common import MOMENT, Dated, Invoice, billing, is_asked_for
 Json = dict[str, Any]
 
 api = stripe.StripeClient(os.environ["STRIPE_API_KEY"])
+PROVIDER = "stripe"
 WEBHOOK_SECRET = os.environ["STRIPE_WEBHOOK_SECRET"]
 # In these statuses, no money moves until somebody confirms the intent again.
 AWAITS_CUSTOMER = ("requires_payment_method", "requires_confirmation", "requires_action")
@@ -35,8 +36,8 @@ def collect(invoice: Invoice) -> billingd.ChargeResult:
     result = billing.charge_once(
         invoice.id, total_minor=invoice.total_minor, currency=invoice.currency,
         customer_id=invoice.customer_id, version=invoice.version, send=partial(send, invoice),
-        provider="stripe", sends_reference=True, look_up=partial(look_up, invoice),
-        in_flight=2 * 3600, keys_honoured=24 * 3600,
+        at_most_minor=invoice.rest_minor, provider=PROVIDER, sends_reference=True,
+        look_up=partial(look_up, invoice), in_flight=2 * 3600, keys_honoured=24 * 3600,
     )  # fmt: skip
     if result.state.reason is billingd.ChargeReason.PENDING and not result.state.key:
         check_checkout(invoice.id, result.state.payment_id)
@@ -136,8 +137,13 @@ def status_of(intent: Json) -> billingd.PaymentStatus:
         is_final = "insufficient_funds" not in codes
     else:
         is_final = bool(refusal) or code in FINAL_CODES or error.get("advice_code") in FINAL_ADVICE
-    # A failure at your checkout says nothing about the stored method.
-    return billingd.Failed(intent["id"], code, never=is_final and "reference" in intent["metadata"])
+    if "reference" in intent["metadata"]:
+        return billingd.Failed(intent["id"], code, never=is_final)
+    # A failure at your checkout says nothing about the stored method. The next attempt waits a day
+    # unless the intent is cancelled, because the customer can confirm it again.
+    return billingd.Failed(
+        intent["id"], code, retry_in=0 if intent["status"] == "canceled" else None
+    )
 
 
 def date_of(subject: Json) -> datetime:

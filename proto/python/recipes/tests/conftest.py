@@ -1,7 +1,9 @@
 """Gives each test a recipe and its mock, and lets the libraries connect to nothing else."""
 
 import importlib
+import os
 import socket
+import threading
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
@@ -60,6 +62,19 @@ class Shop:
             assert time.monotonic() < until, result
             time.sleep(0.1)
         return result
+
+    def run_until_paid(self) -> None:
+        """Runs with a client of its own, because a stop is final and the tests share the recipe's."""
+
+        def handle(_invoice_id: str) -> None:
+            if self.collect().is_paid:
+                client.stop()
+
+        with billingd.Client(os.environ["BILLINGD_ENDPOINTS"]) as client:
+            limit = threading.Timer(60, client.stop)
+            limit.start()
+            client.run(handle, prefix=self.invoice.id, provider=self.recipe.PROVIDER)
+            limit.cancel()
 
     def deliver(self, is_shuffled: bool = False) -> None:
         """Delivers the waiting webhooks. Shuffled, they come backwards, and then once more."""
@@ -135,6 +150,8 @@ def shop(provider: type[Mock], common: Any, monkeypatch: pytest.MonkeyPatch) -> 
         monkeypatch.setattr(socket, "getaddrinfo", resolve_only_mock)
         recipe = importlib.import_module(f"recipes.{provider.__name__.lower()}_recipe")
         mock.point(recipe)
+        # With one name, the lost replies of earlier tests would pause this one.
+        monkeypatch.setattr(recipe, "PROVIDER", new_id("provider"))
         invoice = common.Invoice(
             id=new_id("inv'\"&=ü/"),  # It must stay text in each request.
             version=1,

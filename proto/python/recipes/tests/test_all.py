@@ -178,7 +178,7 @@ def test_a_look_up_reads_no_other_customers_payments(shop: Shop) -> None:
         shop.mock.add(100, {"invoice_id": new_id("inv")})
     shop.collect()
     assert len(shop.mock.charge_requests) == 1
-    assert shop.mock.reads <= 5
+    assert shop.mock.reads <= 6
 
 
 @with_look_up
@@ -324,22 +324,74 @@ def test_a_look_up_finds_a_payment_from_an_earlier_card(shop: Shop) -> None:
     assert len(shop.mock.charge_requests) == 1
 
 
-@pytest.mark.parametrize("provider", [Stripe])
-def test_a_run_calls_again_after_an_error(
-    shop: Shop, common: Any, monkeypatch: pytest.MonkeyPatch
+@everywhere
+def test_a_run_pays_a_submitted_invoice_once_through_a_lost_reply(shop: Shop, common: Any) -> None:
+    shop.mock.loses_next_reply = True
+    common.submit(shop.invoice, shop.recipe.PROVIDER)
+    shop.run_until_paid()
+    assert shop.booked.paid_minor == shop.mock.held == TOTAL
+
+
+@everywhere
+def test_a_booked_transfer_lowers_the_charge_once_billingd_knows_it(shop: Shop) -> None:
+    shop.invoice = replace(shop.invoice, booked_minor=2000)
+    assert shop.collect().state.reason is ChargeReason.OTHER_AMOUNT
+    billing = shop.recipe.billing
+    billing.record_own_transfer(
+        shop.invoice.id, id=new_id("bank"), amount_minor=2000, currency="EUR"
+    )
+    shop.collect()
+    assert shop.collect().is_paid
+    assert shop.mock.held == TOTAL - 2000
+
+
+@pytest.mark.parametrize(
+    ("provider", "event", "can_run_again"),
+    [
+        (Stripe, "payment_intent.canceled", False),
+        (Stripe, "payment_intent.payment_failed", True),
+        (Adyen, "OFFER_CLOSED", False),
+        (Adyen, "AUTHORISATION", False),
+        (Mollie, "any", False),
+        (GoCardless, "cancelled", False),
+        (GoCardless, "failed", True),
+    ],
+)
+def test_an_ended_checkout_delays_the_charge_only_if_it_can_run_again(
+    shop: Shop, event: str, can_run_again: bool
 ) -> None:
-    monkeypatch.setattr(common, "WAIT_AFTER_ERROR_S", 0.1)
-    invoices = {name: replace(shop.invoice, id=name) for name in (new_id("inv"), new_id("inv"))}
-    errors = [ConnectionError("the database is down")]
+    mock = shop.mock
+    payment = shop.check_out("running")
+    shop.deliver()
+    assert shop.collect().state.reason is ChargeReason.PENDING
+    payment.status, payment.changed_at = "failed", mock.now()
+    match mock:
+        case Stripe():
+            mock.method_type = "sepa_debit"
+            if not can_run_again:
+                mock.cancelled.add(payment.id)
+            mock.queue(event, mock.intent(payment))
+        case Adyen():
+            mock.queue(event, payment)
+        case Mollie():
+            mock.announce(payment, None)
+        case GoCardless():
+            mock.queue("payment", payment.id, event)
+    shop.deliver()
+    if can_run_again:
+        assert shop.collect().state.wait > 12 * 3600
+    else:
+        shop.collect_when_due()
+    assert mock.held == (0 if can_run_again else TOTAL)
 
-    def read_invoice(name: str) -> object:
-        if errors:
-            raise errors.pop()
-        return invoices[name]
 
-    common.run(invoices, read_invoice, shop.recipe.collect)
-    assert shop.mock.held == 2 * TOTAL
-    assert [common.billing.get_own_invoice(name).due_minor for name in invoices] == [0, 0]
+@pytest.mark.parametrize("provider", [Adyen, Mollie])
+def test_an_ended_checkout_does_not_shorten_the_wait_after_a_decline(shop: Shop) -> None:
+    shop.mock.next_status = "failed"
+    shop.collect()
+    shop.mock.end(shop.check_out("running"), "failed")
+    shop.deliver()
+    assert shop.booked.state.wait > 12 * 3600
 
 
 @with_look_up

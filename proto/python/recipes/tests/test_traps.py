@@ -1,6 +1,7 @@
 """The cases that only one provider has."""
 
 import json
+from typing import Any
 
 import pytest
 from billingd import ChargeReason, Declined, NoAnswer, NotSent
@@ -79,6 +80,18 @@ def test_a_running_checkout_that_fails_frees_the_invoice(
     shop.collect()
     assert shop.retry().is_paid
     assert shop.mock.held == TOTAL and not shop.mock.cancelled
+
+
+@stripe
+def test_the_daily_job_frees_an_invoice_whose_checkout_has_failed(shop: Shop, common: Any) -> None:
+    shop.mock.method_type = "ideal"
+    payment = shop.check_out("running")
+    shop.deliver()
+    shop.mock.end(payment, "failed")
+    shop.deliver()
+    assert common.submit(shop.invoice, shop.recipe.PROVIDER).state.reason is ChargeReason.PENDING
+    shop.collect()
+    assert shop.booked.state.reason is ChargeReason.NOT_BEFORE
 
 
 @stripe
