@@ -129,6 +129,20 @@ pub(super) fn answer(answers: &mut Answers<Node>) {
         };
         Ok(answer)
     });
+    // The ids repeat the request. Without a provider, none is due.
+    answers.unary(|_, request: v1::GetDueInvoicesRequest| {
+        let id = |nth| {
+            format!(
+                "{}{}-{}ms-{nth}",
+                request.prefix, request.provider, request.wait_ms
+            )
+        };
+        let mut invoice_ids = Vec::new();
+        if !request.provider.is_empty() {
+            invoice_ids.extend((1..=request.limit.min(3)).map(id));
+        }
+        Ok(v1::GetDueInvoicesResponse { invoice_ids })
+    });
     // The first page is empty, as in a ledger whose first invoices need no person.
     answers.unary(|node, request: v1::ListCollectionRequest| {
         let mut answer = v1::ListBalancesResponse::default();

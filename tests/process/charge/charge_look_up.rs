@@ -370,7 +370,7 @@ async fn the_loop_of_the_manual_sends_one_request_although_a_second_reply_is_los
         ("charge.sh", charge),
         ("look-up.sh", search),
         ("read-invoice.sh", "echo 49.00 EUR cus_42 1"),
-        ("mark-paid.sh", "echo $1 >> paid"),
+        ("mark-paid.sh", "echo $1 >> paid; kill $PPID"), // That stops the loop.
     ] {
         write_program(&shop, name, &format!("#!/bin/sh\n{text}"))?;
     }

@@ -7,6 +7,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use billing_client::{OwnEntry, OwnSubmission};
 use billing_testkit::harness::steps::{billingctl, command, start_cluster};
 use billing_testkit::harness::{
     Cluster, Output, Process, Signal, TIMEOUT, invoice, run, wait_until,
@@ -256,6 +257,42 @@ async fn a_script_that_cannot_start_is_not_sent_and_a_wrong_line_begins_nothing(
     let mut empty = shop.spawn(&line, Some(""))?;
     empty.expect_exit(2, &["is empty"]).await?;
     shop.expect("b", CHARGED, 0, &["charged"]).await
+}
+
+#[tokio::test]
+async fn a_script_charges_what_is_due_within_its_limit_and_nothing_for_a_total_of_zero()
+-> Result<()> {
+    let shop = Shop::start(1).await?;
+    let script = format!("{TAKE}; {CHARGED}");
+    let free = "billingctl charge run free --total 0.00 --currency EUR --customer cus_42 -- sh -c";
+    let mut free = shop.spawn(free, Some(&script))?;
+    free.expect_exit(0, &[NOT_RUN]).await?;
+
+    let transfer = OwnEntry::new("transfer-1", 2_000, "EUR");
+    let client = &shop.cluster.client;
+    client.record_own_transfer("a", transfer).await?;
+    for too_low in ["-49.00", "0", "28.99"] {
+        let id = format!("a --at-most {too_low}");
+        shop.expect(&id, &script, 1, &[NOT_RUN, "report each transfer"])
+            .await?;
+    }
+    shop.expect("a --at-most 49.00", &script, 0, &[]).await?;
+    assert_eq!(shop.read("books"), "a 2900\n");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_due_id_is_handed_out_once_and_only_for_its_provider_and_prefix() -> Result<()> {
+    let shop = Shop::start(1).await?;
+    for (id, provider) in [("sub/1", "acme"), ("sub/2", "other"), ("shop/1", "acme")] {
+        let invoice = OwnSubmission::new(id, 4_900, "EUR", "cus_42").provider(provider);
+        shop.cluster.client.submit_own_invoice(invoice).await?;
+    }
+    for expected in ["sub/1\n", ""] {
+        let line = "charge due --provider acme --prefix sub/ --wait 1s";
+        assert_eq!(billingctl(&shop.cluster, line, 0, &[]).await?, expected);
+    }
+    Ok(())
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ use billing_explain::typed::TimeArg;
 use clap::{Args, Subcommand};
 
 use super::{
+    charge_due::Due,
     charge_run::Run,
     shared::{Limit, Read, Zone},
     sheet::{Amounts, Dates, PaymentSheet, Sheet},
@@ -36,6 +37,7 @@ Example:
 #[derive(Debug, Subcommand)]
 pub enum Charge {
     Run(Box<Run>),
+    Due(Due),
     /// List the charges whose outcome is not known yet: CHARGING, IN_DOUBT, WAITING and REVIEW.
     ///
     /// The flags select some of these statuses. For each invoice in REVIEW the column NEXT shows

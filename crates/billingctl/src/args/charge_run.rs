@@ -58,7 +58,7 @@ pub struct Run {
     /// The invoice's id. One debt must always have the same id.
     pub invoice_id: String,
     /// The whole invoice, with its decimal places: 49.00 or 49,00. Another total than the recorded
-    /// one is refused, unless --invoice-version is higher.
+    /// one is refused, unless --invoice-version is higher. An invoice of 0 is paid at once.
     #[arg(long, value_name = "AMOUNT")]
     pub total: String,
     /// The currency (ISO 4217).
@@ -70,12 +70,17 @@ pub struct Run {
     /// The amount to charge, if less than the total is due. It must be exactly what is due.
     #[arg(long, value_name = "AMOUNT")]
     pub amount: Option<String>,
+    /// In place of --amount: the total, less the transfers and credit notes that your own code has
+    /// booked. It may be 0 or less. The script charges what is due, if that is no more.
+    #[arg(long, value_name = "AMOUNT", conflicts_with = "amount")]
+    #[arg(allow_hyphen_values = true)]
+    pub at_most: Option<String>,
     /// A number that you raise with each change of the invoice. A higher one corrects the total, and
     /// also the customer and the currency while no money is recorded. A lower one gets no permission.
     #[arg(long, value_name = "N")]
     pub invoice_version: Option<u64>,
-    /// Your name for the payment provider, such as mollie. After ten unknown outcomes in a row
-    /// there, runs get no permission until a probe has got an answer.
+    /// Your name for the payment provider, such as mollie. Once a fifth of the recent outcomes
+    /// there are unknown, runs get no permission until probes get answers.
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub provider: Option<String>,
     /// The holder's name, which others see. Default: user@host/pid.

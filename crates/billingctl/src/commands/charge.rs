@@ -65,6 +65,7 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
             let empty = "no such charge.";
             return context.list("invoices", empty, limit, rows).await;
         }
+        Verb::Due(due) => return super::due::run(context, due).await,
         Verb::Run(run) => return super::hold::charge::run(context, *run).await,
         Verb::Resolve(resolve) => {
             check_tls_key(&context)?;

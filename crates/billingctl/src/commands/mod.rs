@@ -19,6 +19,7 @@ mod context;
 mod defer;
 mod dev;
 mod doctor;
+mod due;
 mod entry;
 mod events;
 mod explain;

@@ -1,13 +1,28 @@
-//! How the result of `billingctl charge run` looks.
+//! How the results of `billingctl charge run` and `charge due` look.
 
 use billing_client::{ChargeOutcome, ChargeResult, LookUpOutcome};
 use billing_proto::v1;
 
 use super::{
-    Card,
+    Card, Json, Row,
     json::{enum_name, object},
 };
 use crate::text::span;
+
+/// The id of an invoice that is due.
+pub struct DueId(pub String);
+
+impl Row for DueId {
+    const HEADERS: &'static [&'static str] = &["INVOICE"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.0.clone()]
+    }
+
+    fn json(self) -> Json {
+        self.0.into()
+    }
+}
 
 /// The outcome of this run's attempt, if it has made one, and the state of the invoice.
 pub fn card(invoice_id: &str, result: &ChargeResult) -> Card {

@@ -9,7 +9,7 @@ use std::{
 use billing_client::{
     ChargeError, ChargeOutcome, ChargeResult, Client, Found, LookUpOutcome, OwnCharge,
 };
-use billing_explain::typed::{customer_id, typed_amount};
+use billing_explain::typed::{customer_id, decimal_amount, typed_amount};
 use billing_proto::{Failure, v1::ChargeReason};
 use billing_types::Currency;
 use futures::future::BoxFuture;
@@ -68,10 +68,14 @@ fn own_charge(run: &Run) -> Result<OwnCharge, Problem> {
             .map(|minor| i64::try_from(minor).unwrap_or(i64::MAX))
             .map_err(|why| Problem::failed(format!("{flag}: {why}"), ""))
     };
+    let minor_or_zero = |flag: &str, text: &str| match decimal_amount(text, run.currency, None) {
+        Ok(0) => Ok(0),
+        Ok(_) | Err(_) => minor(flag, text),
+    };
     if run.command.first().is_none_or(|program| program.is_empty()) {
         return Err(Problem::failed("the command after -- is empty", ""));
     }
-    let total = minor("--total", &run.total)?;
+    let total = minor_or_zero("--total", &run.total)?;
     // The ledger gets the id as `invoice submit` encodes it, and the script gets it as it is.
     let customer = customer_id(&run.customer)
         .map_err(|why| Problem::failed(format!("--customer: {why}"), ""))?;
@@ -83,6 +87,12 @@ fn own_charge(run: &Run) -> Result<OwnCharge, Problem> {
     );
     if let Some(amount) = &run.amount {
         charge = charge.amount_minor(minor("--amount", amount)?);
+    }
+    if let Some(at_most) = &run.at_most {
+        charge = charge.at_most_minor(match at_most.strip_prefix('-') {
+            Some(below_zero) => -minor_or_zero("--at-most", below_zero)?,
+            None => minor_or_zero("--at-most", at_most)?,
+        });
     }
     if let Some(version) = run.invoice_version {
         charge = charge.version(version);
@@ -308,7 +318,12 @@ fn conclude(
         (ChargeReason::OutcomeUnknown, _) => Err(Problem::unknown(what, explain(run))),
         (ChargeReason::OtherAmount, None) => {
             let due = decimal(state.due_minor, run.currency.as_str());
-            let next = format!("if your books agree, repeat with --amount {due}");
+            let next = if run.at_most.is_some() {
+                "report each transfer and credit note that your code has booked, then repeat"
+                    .to_owned()
+            } else {
+                format!("if your books agree, repeat with --amount {due}")
+            };
             Err(Problem::refused(what, next))
         }
         // The look-up has found money, such as another amount or a return.
