@@ -1,21 +1,21 @@
 //! An application that charges invoices with its own call to a payment provider. Any number of
 //! instances may run at once, and may die at any time: no invoice is charged twice.
 //!
-//! It runs until each invoice is paid or cancelled. `make example` runs three instances of it on
-//! three nodes, and kills an instance and the leader.
+//! It submits the invoices in its arguments, and runs until each is paid or cancelled. `make example`
+//! runs three instances of it on three nodes, and kills an instance and the leader.
 
-use std::collections::VecDeque;
 use std::error::Error;
 use std::time::{Duration, UNIX_EPOCH};
 use std::{env, process};
 
+use billing_client::v1::ChargeReason;
 use billing_client::{
-    ChargeOutcome, Client, Found, LookUp, LookUpOutcome, OwnCharge, PaymentNews, PaymentStatus,
-    Permission,
+    ChargeOutcome, Client, Found, LookUp, LookUpOutcome, OwnCharge, OwnSubmission, PaymentNews,
+    PaymentStatus, Permission, RunOptions,
 };
 use billing_testkit::http::{Request, Response};
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::sleep;
 
 type AnyError = Box<dyn Error + Send + Sync>;
 
@@ -23,7 +23,7 @@ type AnyError = Box<dyn Error + Send + Sync>;
 const IN_FLIGHT: Duration = Duration::from_secs(300);
 /// How often a long run reads the provider's returns. Each run also reads them at its end.
 const REPORT_RETURNS_EVERY: Duration = Duration::from_hours(1);
-const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(1);
+const CHECK_FOR_END_EVERY: Duration = Duration::from_millis(250);
 
 #[tokio::main]
 async fn main() -> Result<(), AnyError> {
@@ -31,60 +31,77 @@ async fn main() -> Result<(), AnyError> {
     let client = Client::builder()
         .endpoints(env::var("BILLINGD_ENDPOINTS")?.split(','))
         .ledger(&env::var("BILLINGD_LEDGER")?)
+        .provider("acme")
         .build()?;
     let ttl = Duration::from_millis(env::var("TTL_MS")?.parse()?);
-    let holder = format!("shop-{}", process::id());
-    // Stands for your job queue: each invoice, with the time of its next call. An invoice that must
-    // wait, as during the provider's outage, holds up no other.
-    let started = Instant::now();
-    let mut queue: VecDeque<_> = env::args().skip(1).map(|id| (started, id)).collect();
-    let mut returns_due = started + REPORT_RETURNS_EVERY;
-    while let Some((due, id)) = queue.pop_front() {
-        sleep_until(due).await;
-        if due >= returns_due {
-            returns_due = due + REPORT_RETURNS_EVERY;
-            if let Err(error) = report_returns(&client).await {
-                eprintln!("the returns are not read: {error}");
-            }
-        }
-        // Read the invoice from your database before each call, because it may have changed.
-        let invoice = OwnCharge::new(&id, 4_900, "EUR", "cus_42")
-            .provider("acme")
-            .version(1)
-            .sends_reference()
-            .in_flight(IN_FLIGHT)
-            .ttl(ttl);
-        let Some(wait) = collect(&client, &id, &invoice, &holder).await else {
-            continue;
-        };
-        let due = Instant::now() + wait;
-        let place = queue.partition_point(|(other, _)| *other <= due);
-        queue.insert(place, (due, id));
+    let ids: Vec<String> = env::args().skip(1).collect();
+    // A repeat changes nothing, so submit all open invoices again each day.
+    for id in &ids {
+        let invoice = OwnSubmission::new(id, 4_900, "EUR", "cus_42").version(1);
+        client.submit_own_invoice(invoice).await?;
+    }
+    // The default is 16. With one, the kill in `make example` interrupts no second charge, which
+    // could then need a person.
+    let options = RunOptions::default().max_handlers(1);
+    tokio::select! {
+        ended = client.run(|id| collect(&client, id, ttl), options) => ended?,
+        () = stop_when_closed(&client, &ids) => {}
+        () = keep_reporting_returns(&client) => {}
     }
     let reported = report_returns(&client).await;
     // The client may still be giving back a permission whose response was lost.
-    client.given_back(Duration::from_secs(30)).await;
+    client.drain(Duration::from_secs(30)).await;
     reported
 }
 
-/// Calls billingd once for the invoice, and returns when to call again. None: never.
-async fn collect(client: &Client, id: &str, invoice: &OwnCharge, holder: &str) -> Option<Duration> {
-    let result = client.charge_once_with_look_up(invoice, holder, charge, look_up);
-    match result.await {
-        Ok(result) => {
-            if result.is_paid() {
-                println!("{id}: paid"); // Mark it as paid in your database.
-            } else {
-                println!("{id}: {}", result.state.message);
-            }
-            if result.needs_person() {
-                eprintln!("{id} needs a person: billingctl invoice explain {id}");
-            }
-            result.call_again_in()
+/// Runs whenever billingd finds that the invoice needs a call, also after an error.
+async fn collect(client: &Client, id: String, ttl: Duration) -> Result<(), AnyError> {
+    // Read the invoice from your database each time, because it may have changed.
+    let invoice = OwnCharge::new(&id, 4_900, "EUR", "cus_42")
+        .version(1)
+        .at_most_minor(4_900) // The total, less the transfers and credit notes that you have booked.
+        .sends_reference()
+        .in_flight(IN_FLIGHT)
+        .ttl(ttl);
+    let holder = format!("shop-{}", process::id());
+    let call = client.charge_once_with_look_up(&invoice, &holder, charge, look_up);
+    let result = call.await.inspect_err(|error| eprintln!("{id}: {error}"))?;
+    if result.is_paid() {
+        println!("{id}: paid"); // Mark it as paid in your database.
+    } else {
+        println!("{id}: {}", result.state.message);
+    }
+    if result.needs_person() {
+        eprintln!("{id} needs a person: billingctl invoice explain {id}");
+    }
+    Ok(())
+}
+
+/// Stops the client once each invoice is closed, by any instance. A service would stop at SIGTERM
+/// instead. Never completes, because that would cancel the run with its handler.
+async fn stop_when_closed(client: &Client, ids: &[String]) {
+    for id in ids {
+        while !is_closed(client, id).await {
+            sleep(CHECK_FOR_END_EVERY).await;
         }
-        Err(error) => {
-            eprintln!("{id}: {error}");
-            Some(PAUSE_AFTER_ERROR)
+    }
+    client.stop();
+    std::future::pending().await
+}
+
+/// Whether the invoice is paid or cancelled. False if the cluster does not answer.
+async fn is_closed(client: &Client, id: &str) -> bool {
+    let invoice = client.get_own_invoice(id).await;
+    let state = invoice.ok().and_then(|invoice| invoice.state);
+    state
+        .is_some_and(|state| matches!(state.reason(), ChargeReason::Paid | ChargeReason::Cancelled))
+}
+
+async fn keep_reporting_returns(client: &Client) {
+    loop {
+        sleep(REPORT_RETURNS_EVERY).await;
+        if let Err(error) = report_returns(client).await {
+            eprintln!("the returns are not read: {error}");
         }
     }
 }

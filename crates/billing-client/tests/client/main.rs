@@ -9,6 +9,7 @@ mod look_ups;
 mod own_charges;
 mod pipeline;
 mod release;
+mod runs;
 mod sessions;
 mod streams;
 mod watches;

@@ -20,8 +20,8 @@ const OPEN_CALLS_MAX: usize = 256;
 const SEND_WINDOW: Duration = Duration::from_secs(10);
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// Starts nodes that permit every charge, and returns a client with the default limits. They do not
-/// say when to call again. A state's message repeats the reported decline.
+/// Starts nodes that permit every charge, and returns a client without a bound on its sends. They do
+/// not say when to call again. A state's message repeats the reported decline.
 fn cluster() -> Result<(Arc<FakeServer>, Client)> {
     let mut server = FakeServer::default();
     for address in NODES {
@@ -69,7 +69,7 @@ fn cluster() -> Result<(Arc<FakeServer>, Client)> {
         ..Env::real()
     };
     let builder = Client::builder().env(env).endpoints(NODES).unary_only(true);
-    Ok((server, builder.build()?))
+    Ok((server, builder.max_sends(usize::MAX).build()?))
 }
 
 async fn charge_as(client: &Client, outcome: ChargeOutcome) -> Result<ChargeResult, ChargeError> {

@@ -1,5 +1,6 @@
-//! The run of own charges: three instances of the example application take the same invoices at a
-//! provider without idempotency keys. One is killed after its charge, and then the leader.
+//! The run of own charges: three instances of the example application submit the same invoices, and
+//! charge those that the cluster hands them, at a provider without idempotency keys. One is killed
+//! after its charge, and then the leader.
 //!
 //! A killed instance never reports its end, so only a look-up that finds its payment needs no person.
 //! The provider therefore kills the instance after it has taken the money, while the instance waits

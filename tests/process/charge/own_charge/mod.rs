@@ -6,9 +6,10 @@ mod manual;
 mod months;
 
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::Result;
-use billing_client::{ChargeOutcome, OwnCharge};
+use billing_client::{ChargeOutcome, Client, OwnCharge};
 use billing_testkit::harness::own_charges::{Fault, OwnChargeRun, RunOptions, TOTAL_MINOR, Tally};
 use billing_testkit::harness::steps::{python_with_client, run_in, start_cluster};
 use billing_testkit::harness::{Cluster, binary};
@@ -60,6 +61,32 @@ async fn an_own_charge_is_the_trial_of_the_go_live_check() -> Result<()> {
     cluster.client.charge_once(&charge, "ana", send).await?;
     // Other checks still fail.
     run_in(folder.path(), &doctor)?.expect(1, &["inv-7 was charged 49.00 EUR as pay_7"])?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_run_fails_for_another_ledger_or_a_bad_name_but_not_for_one_stray_endpoint() -> Result<()>
+{
+    let (_folder, cluster) = start_cluster(1, &[]).await?;
+    // Returns None if the run goes on. A call's deadline is longer than this wait.
+    let failure_of = async |builder: billing_client::ClientBuilder| -> Result<Option<String>> {
+        let client = builder.endpoints(cluster.endpoints()).build()?;
+        let run = client.run(|_| async { Ok(()) }, Default::default());
+        let ended = tokio::time::timeout(Duration::from_secs(5), run).await;
+        Ok(ended.ok().and_then(Result::err).map(|why| why.to_string()))
+    };
+    let (_other_folder, mut down) = start_cluster(1, &[]).await?;
+    let ledger = down.client.ledger(false).await?.ledger_name;
+    down.kill(1)?;
+    let ours = || Client::builder().ledger(&ledger);
+    for (builder, words) in [
+        (ours(), "the call is meant for"),
+        (Client::builder().provider("two words"), "provider"),
+    ] {
+        let failure = failure_of(builder).await?.unwrap_or_default();
+        assert!(failure.contains(words), "{words}: {failure}");
+    }
+    assert_eq!(failure_of(ours().endpoints(down.endpoints())).await?, None);
     Ok(())
 }
 
