@@ -25,7 +25,7 @@ pub enum Way {
     Plain,
     /// The same calls, all to the leader
     Leader,
-    /// The Rust client's `charge_once` with its default settings
+    /// The Rust client's `charge_once` with `max_sends` set to the number of callers
     Client,
     /// The two requests of the TypeScript and Java clients, spread over the nodes
     Http,
@@ -96,7 +96,7 @@ impl Charger {
                 Some(Charger::Client(client)) => Charger::Client(client.clone()),
                 Some(Charger::Etcd(members)) => Charger::Etcd(members.clone()),
                 Some(Charger::Http(_) | Charger::Postgres(_)) | None => {
-                    Charger::open(way, endpoints, number).await?
+                    Charger::open(way, endpoints, number, count).await?
                 }
             };
             chargers.push(charger);
@@ -104,12 +104,13 @@ impl Charger {
         Ok(chargers)
     }
 
-    async fn open(way: Way, endpoints: &[String], number: usize) -> Result<Charger> {
+    async fn open(way: Way, endpoints: &[String], number: usize, count: usize) -> Result<Charger> {
         let own = &endpoints[number % endpoints.len()];
         Ok(match way {
             Way::Plain | Way::Leader => Charger::Plain(PlainCalls::connect(endpoints).await?),
             Way::Client => {
-                Charger::Client(Client::builder().endpoints(endpoints.to_vec()).build()?)
+                let builder = Client::builder().endpoints(endpoints.to_vec());
+                Charger::Client(builder.max_sends(count).build()?)
             }
             Way::Http => Charger::Http(HttpCalls::connect(own).await?),
             Way::Etcd | Way::EtcdAnyNode => {
