@@ -192,7 +192,8 @@ while not job(2, lambda _: billingd.Charged("pay_fee")).is_paid:
         self.add_invoice(self.name)
         self.begin_now()
         self.client.submit_own_invoice(self.name, **DEBT, version=1)
-        self.client.submit_own_invoice(self.name, **(DEBT | {"total_minor": 0}), version=2)
+        nothing: dict[str, Any] = DEBT | {"total_minor": 0}
+        self.client.submit_own_invoice(self.name, **nothing, version=2)
         self.assertEqual(self.start("update_tables(0)").wait(PATIENCE), 0)
         self.assertEqual(self.due_and_paid(), (0, 0))
 

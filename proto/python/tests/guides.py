@@ -29,6 +29,11 @@ def example(page: str, words: str) -> str:
     return re.sub(r'Client\("[^"]*"', f'Client("{ENDPOINTS}", timeout={PATIENCE}', code)
 
 
+def kill_with_children(process: "subprocess.Popen[str]") -> None:
+    if process.poll() is None:
+        os.killpg(process.pid, signal.SIGKILL)
+
+
 SHOP = example("docs/clients/own-charge.md", "def collect(")
 DEFINITIONS, MAIN = SHOP.split('if __name__ == "__main__":')
 
@@ -48,7 +53,7 @@ class Programs(unittest.TestCase):
             process_group=0,
         )
         self.enterContext(process)
-        self.addCleanup(lambda: process.poll() is None and os.killpg(process.pid, signal.SIGKILL))
+        self.addCleanup(kill_with_children, process)
         return process
 
     def assert_prints(self, process: "subprocess.Popen[str]", lines: list[str]) -> None:
