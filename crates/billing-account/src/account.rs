@@ -590,7 +590,9 @@ fn doubt_that_matters(
     } else {
         line.refunded
     };
-    let is_given_back = book.debt().is_some() && given_back == line.amount;
+    let is_given_back = book.debt().is_some()
+        && given_back == line.amount
+        && (line.amount > 0 || !book.has_been_free());
     match doubt {
         Doubt::Unexpected | Doubt::UnexplainedAmount if is_above_debt(reading, sums, line) => {
             (sums.excess() > 0).then_some(Question::AboveDebt)

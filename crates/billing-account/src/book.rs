@@ -721,9 +721,17 @@ impl Book {
         self.statements.last().map(|statement| statement.amount)
     }
 
-    /// Whether a total of zero was stated, which needs no money to be paid.
+    /// Whether the total is zero, or a total of zero has closed the invoice since it was last
+    /// reopened. Such an invoice needs no money to be paid.
     pub fn has_been_free(&self) -> bool {
-        self.statements.iter().any(|total| total.amount == 0)
+        let has_closed = |total: &Statement| {
+            matches!(
+                total.status,
+                InvoiceStatus::Pending | InvoiceStatus::Failed | InvoiceStatus::Paid
+            ) && self.reopened_at.iter().all(|at| *at < total.position)
+        };
+        let mut free = self.statements.iter().filter(|total| total.amount == 0);
+        self.debt() == Some(0) || free.any(has_closed)
     }
 
     /// Whether the entry is in the invoice's currency. If not, it pays nothing.

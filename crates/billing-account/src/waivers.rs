@@ -2,7 +2,7 @@
 
 use billing_types::journal::Fact;
 
-use crate::account::Account;
+use crate::account::{Account, Question};
 use crate::goodwill::{plain_refunds, unexplained};
 use crate::line::Line;
 use crate::own_sum::{covered_at, owed_at, waived, whole_at};
@@ -52,10 +52,18 @@ impl Account {
 
     /// Whether the invoice is paid whatever a person answers to its questions about entries.
     pub fn is_paid_beyond_doubt(&self) -> bool {
+        // An attempt's payment pays the debt, whether its reported or its permitted amount is right.
+        let is_only_too_high = |line: &Line| {
+            line.posting.own
+                && line.amount > self.sums.whole
+                && self.book.has_currency(line)
+                && self.question_about(line.id()) == Some(Question::OtherSum)
+        };
         let lines = self.book.lines.iter();
         let doubted: u64 = lines
             .filter(|line| self.doubts(line.id()))
             .filter(|line| line.counts || line.kind().payment().is_some())
+            .filter(|line| !is_only_too_high(line))
             .map(|line| line.amount)
             .sum();
         self.sums.is_own_paid

@@ -9,6 +9,8 @@ pub enum Purpose {
     Outcome,
     /// It may open an attempt.
     Attempt,
+    /// Likewise, for an invoice that has had an unknown outcome, or whose last request was not sent.
+    Repeat,
     /// Its look-up is to check a payment.
     Check,
 }

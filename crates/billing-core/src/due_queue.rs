@@ -77,7 +77,9 @@ impl DueQueue {
             let mut archived = applied.archived.iter();
             let record = archived.rfind(|archived| archived.invoice == *id);
             // An invoice that has stayed in the archive has not changed.
-            if record.is_some() || ledger.archived_number(id).is_none() {
+            if ledger.lease(id).is_some() {
+                self.park(id, ledger.now());
+            } else if record.is_some() || ledger.archived_number(id).is_none() {
                 let call = ledger.due_call(id, record.map(|archived| &archived.record[..]));
                 self.update(id, call, ledger.now(), called.contains(id));
             }
@@ -95,16 +97,34 @@ impl DueQueue {
         let Some(call) = call else {
             return;
         };
-        let (wait_ms, times_taken) = match call.poll_ms {
-            _ if call.wait_ms > 0 || !was_called => (call.wait_ms, 0),
-            Some(poll_ms) => (poll_ms, 0),
+        let same = before
+            .filter(|before| (&before.provider, before.purpose) == (&call.provider, call.purpose));
+        let times_taken = same.as_ref().map_or(0, |same| same.times_taken);
+        let (wait_ms, times_taken) = match (call.poll_ms, same.and_then(|same| same.waits_until)) {
+            _ if call.wait_ms > 0 => (call.wait_ms, 0),
+            (Some(poll_ms), _) if was_called => (poll_ms, 0),
             // The caller goes on by itself, or it has been refused.
-            None => {
-                let times_taken = before.map_or(0, |before| before.times_taken);
-                (again_ms(times_taken), times_taken)
+            (None, _) if was_called => (again_ms(times_taken), times_taken),
+            // Its own handler may have made this change, and would otherwise run again at once.
+            (_, Some(at)) if times_taken > 0 => {
+                (now.ms_until(at).min(again_ms(times_taken)), times_taken)
             }
+            _ => (0, 0),
         };
         self.insert(id.clone(), &call, now, wait_ms, times_taken);
+    }
+
+    /// Keeps a leased invoice from being handed out. The end of its lease updates it.
+    fn park(&mut self, id: &InvoiceId, now: ClusterTime) {
+        if let Some(entry) = self.remove(id) {
+            self.wait(id.clone(), entry, now.plus(CALL_AGAIN_MS_MAX));
+        }
+    }
+
+    fn wait(&mut self, id: InvoiceId, mut entry: Entry, until: ClusterTime) {
+        entry.waits_until = Some(until);
+        self.waiting.insert((until, id.clone()));
+        self.entries.insert(id, entry);
     }
 
     fn insert(
@@ -115,16 +135,14 @@ impl DueQueue {
         wait_ms: u64,
         times_taken: u32,
     ) {
-        let at = now.plus(wait_ms);
-        self.waiting.insert((at, id.clone()));
         let entry = Entry {
             provider: call.provider.clone(),
             purpose: call.purpose,
-            waits_until: Some(at),
+            waits_until: None,
             lapses_at: now.plus(call.lapses_in_ms),
             times_taken,
         };
-        self.entries.insert(id, entry);
+        self.wait(id, entry, now.plus(wait_ms));
     }
 
     fn remove(&mut self, id: &InvoiceId) -> Option<Entry> {
@@ -171,7 +189,12 @@ impl DueQueue {
         wall: WallTime,
     ) -> DueInvoices {
         let provider = request.provider.as_ref();
-        let mut purposes = [Purpose::Outcome, Purpose::Attempt, Purpose::Check];
+        let mut purposes = [
+            Purpose::Outcome,
+            Purpose::Attempt,
+            Purpose::Repeat,
+            Purpose::Check,
+        ];
         let first = self.turns % purposes.len();
         purposes.rotate_left(first);
         let mut taken = DueInvoices {
@@ -180,8 +203,12 @@ impl DueQueue {
         };
         for purpose in purposes {
             let mut ids = self.first_ready(request, purpose, request.limit - taken.ids.len());
-            if purpose == Purpose::Attempt && !ids.is_empty() {
-                let allowed = if ledger.are_own_charges_paused(provider) {
+            if matches!(purpose, Purpose::Attempt | Purpose::Repeat) && !ids.is_empty() {
+                // A few invoices without a card would use up every probe.
+                let yields = purpose == Purpose::Repeat
+                    && providers.has_outage(provider)
+                    && !self.first_ready(request, Purpose::Attempt, 1).is_empty();
+                let allowed = if yields || ledger.are_own_charges_paused(provider) {
                     0
                 } else {
                     providers.offer_attempts(provider, ids.len(), now, wall)
@@ -223,9 +250,7 @@ impl DueQueue {
         };
         entry.times_taken = entry.times_taken.saturating_add(1);
         let at = now.plus(again_ms(entry.times_taken));
-        entry.waits_until = Some(at);
-        self.waiting.insert((at, id.clone()));
-        self.entries.insert(id.clone(), entry);
+        self.wait(id.clone(), entry, at);
         true
     }
 }

@@ -38,7 +38,8 @@ impl InvoiceFacts {
     pub fn total_text(&self) -> String {
         match self.row_total() {
             Some(total) => self.sum_text(total.total),
-            None => self.amount_text(self.amount_minor()),
+            None if self.currency_code().is_empty() => String::new(),
+            None => self.sum_text(self.amount_minor().unsigned_abs()),
         }
     }
 

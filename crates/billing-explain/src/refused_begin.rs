@@ -32,8 +32,8 @@ fn difference(state: &InvoiceFacts) -> Option<String> {
     Some(match &refused.stated {
         Some(Stated::AmountMinor(amount)) => format!(
             "the application asks to charge {}, but {} are due",
-            state.amount_text(*amount),
-            state.amount_text(state.sums().due.cast_signed())
+            state.sum_text(amount.unsigned_abs()),
+            state.sum_text(state.sums().due)
         ),
         Some(Stated::Version(version)) => format!(
             "the application states version {version} of the invoice, but has stated version {} \
@@ -70,8 +70,8 @@ pub(crate) fn step(audience: Audience, state: &InvoiceFacts) -> Option<String> {
         ),
         (Some(Stated::AmountMinor(_)), Audience::Operator) => format!(
             "{difference}, so compare billingctl invoice get {id} with your books; if an entry is \
-             missing or wrong there, record or undo it; otherwise let the application name the \
-             amount due as amount_minor"
+             missing or wrong there, record or undo it; otherwise correct the application's \
+             books, from which it takes amount_minor or at_most_minor"
         ),
         (Some(Stated::Debt(_)), Audience::Clerk) if is_paid => format!(
             "Have the other debt charged under an invoice id of its own, because {difference}, which is \

@@ -214,8 +214,8 @@ impl fmt::Display for OwnChargeState {
             }
             Self::OtherAmount { due } => write!(
                 f,
-                "{due} minor units are due: name that amount if your books agree, or else record \
-                 the payment or credit note that the ledger lacks"
+                "{due} minor units are due, which your amount does not allow: record the payment or \
+                 credit note that the ledger lacks, or else correct your books"
             ),
             Self::Pending { key, payment } => {
                 write!(f, "the payment {payment} is pending")?;

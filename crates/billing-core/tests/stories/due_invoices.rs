@@ -121,13 +121,13 @@ fn a_payment_is_due_once_for_its_check_also_out_of_the_archive() {
 }
 
 #[test]
-fn an_open_attempt_is_due_for_its_own_provider() {
+fn an_attempt_at_another_provider_does_not_move_the_invoice() {
     check_all(
         "0s  ana changes inv submit of 80 via card => not before 0 ms; 80 due
          0s  ana asks inv of 80 keys 30d via bank  => L.1.inv of 80 within 60000 ms, token 1
          0s  ana finishes inv/1 unknown token 1    => not before 1000 ms
-         1s  due via card                          => none
-         1s  due via bank                          => inv",
+         1s  due via bank                          => none
+         1s  due via card                          => inv",
     );
 }
 
@@ -140,5 +140,32 @@ fn an_invoice_of_release_8_gets_its_provider_with_its_next_call() {
          1s  op upgrades to 9                    => done
          2s  ana asks inv of 80 via psp          => not before 58000 ms
          1h  due via psp                         => inv",
+    );
+}
+
+#[test]
+fn a_handler_that_changes_its_invoice_does_not_get_it_again_at_once() {
+    check_all(
+        "0s   ana changes inv submit of 80  => not before 0 ms; 80 due
+         0s   due                           => inv
+         0s   web tells inv C1 failed       => not before 0 ms
+         0s   due                           => none
+         0s   ana acquires inv for 5s       => token 1
+         6s   leader tick                   => done
+         6s   due                           => none
+         16s  due                           => inv",
+    );
+}
+
+#[test]
+fn a_payment_at_the_checkout_is_looked_up_after_its_expected_end() {
+    check_all(
+        "0s  ana changes inv submit of 80          => not before 0 ms; 80 due
+         0s  web tells inv C1 pending expected 1h  => pending: C1
+         0s  due                                   => none
+         0s  ana asks inv of 80 looks 1min         => pending: C1
+         1h  due                                   => inv
+         1h  ana asks inv of 80 looks 1min         => look up; pending: C1
+         1h  ana answers inv/1 all C1 failed wait 1s => not before 1000 ms",
     );
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use billing_core::due_queue::{DueQueue, DueRequest};
 use billing_core::providers::{AppliedEntry, Health, LABELS_MAX, Providers};
 use billing_core::*;
 use rand::rngs::Xoshiro256PlusPlus;
@@ -574,4 +575,28 @@ fn most_charges_fail_if_first_attempts_do_and_that_ends_after_a_day() {
     assert!(leader.health().is_failing());
     leader.wait(limits::DAY_MS);
     assert!(!leader.health().is_failing());
+}
+
+#[test]
+fn the_queue_keeps_a_probe_for_an_invoice_without_errors() {
+    let mut leader = Leader::new();
+    leader.charge("a-no-card", not_sent());
+    for number in 0..11 {
+        leader.charge(&format!("u{number}"), unknown());
+    }
+    assert_eq!(leader.begin("z-fresh"), withheld(2_000));
+    leader.wait(2_000);
+    let (now, wall) = (ClusterTime(leader.now_ms), leader.wall());
+    let mut queue = DueQueue::default();
+    for (id, call) in leader.ledger.due_calls().flatten() {
+        queue.fill(id, &call, now);
+    }
+    queue.end_waits(now, usize::MAX);
+    let request = DueRequest {
+        provider: ProviderId::new("psp").ok(),
+        prefix: String::new(),
+        limit: 16,
+    };
+    let taken = queue.take(&request, &leader.ledger, &mut leader.providers, now, wall);
+    assert_eq!(taken.ids, [InvoiceId::new("z-fresh").unwrap()]);
 }

@@ -224,3 +224,43 @@ fn payments_that_expire_at_the_checkout_use_up_no_attempt() {
     let answer = play.ask(11 * DAY_MS, "ana finishes inv/1 declined scheduled token 1");
     assert_eq!(answer, "not before 86400000 ms");
 }
+
+#[test]
+fn a_total_of_zero_permits_no_charge_and_hides_no_payment() {
+    check_new(
+        "0s  ana changes inv submit of 80 version 1            => not before 0 ms; 80 due
+         0s  ana changes inv submit of zero to cus-2 version 2 => paid; 0 due",
+    );
+    let mut play = empty(false);
+    play.ask(0, "ana changes inv submit of zero");
+    play.ask(1_000, "web tells inv P1 succeeded");
+    assert_eq!(play.case("inv"), "question");
+}
+
+#[test]
+fn a_total_of_zero_that_is_taken_back_under_a_debit_pays_nothing() {
+    let mut play = empty(false);
+    play.ask(0, "ana asks inv of 80 version 1");
+    play.ask(0, "ana finishes inv/1 pending id P1 token 1");
+    play.ask(1_000, "ana changes inv submit of zero version 2");
+    play.ask(2_000, "ana changes inv submit of 80 version 3");
+    let answer = play.ask(3_000, "web tells inv P1 failed");
+    assert!(!answer.starts_with("paid"), "{answer}");
+    assert_ne!(play.case("inv"), "finished");
+}
+
+#[test]
+fn a_late_fee_waits_for_its_own_due_date() {
+    check_paid(
+        "0s  ana changes inv submit of 85 version 2 due 1d => paid by P1; 0 due
+         0s  ana changes inv retry fee of 5                => not before 86400000 ms; 5 due",
+    );
+}
+
+#[test]
+fn a_payment_above_its_permission_pays_the_invoice() {
+    let mut play = empty(false);
+    play.ask(0, "ana asks inv of 80");
+    let answer = play.ask(0, "ana finishes inv/1 charged id P1 of 100 token 1");
+    assert_eq!((&*answer, &*play.case("inv")), ("paid by P1", "question"));
+}

@@ -44,7 +44,16 @@ impl Beginning<'_> {
             Command::BeginOwnCharge(begin) => Beginning::of_own(begin, reply),
             Command::BeginOwnAttempt(own) => Beginning::of_own(&own.begin, reply),
             Command::BeginAtProvider(named) => Beginning::of_own(&named.attempt.begin, reply),
-            Command::BeginOwn(own) => Beginning::of_own(&own.attempt.begin, reply),
+            Command::BeginOwn(own) => {
+                let mut beginning = Beginning::of_own(&own.attempt.begin, reply)?;
+                // Such a caller charges what its permission says.
+                if own.is_at_most
+                    && let Reply::Permitted(permission) = reply
+                {
+                    beginning.amount = Some(permission.amount);
+                }
+                Some(beginning)
+            }
             Command::WithRecords(with) => Beginning::of(&with.command, reply),
             _ => None,
         }
@@ -55,7 +64,7 @@ impl Beginning<'_> {
             Reply::Permitted(permission) => Some(Beginning {
                 invoice: &begin.invoice,
                 token: Some(permission.token),
-                amount: Some(permission.amount),
+                amount: Some(begin.amount),
             }),
             _ => None,
         }

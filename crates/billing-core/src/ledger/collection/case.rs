@@ -18,7 +18,7 @@ use billing_types::{
 use super::deferrals::own_due_at;
 use super::matters::{asks_for_total, awaits_payment_for_version, open_matter};
 use super::workers::{Workers, running_workers};
-use crate::ledger::attempt::{MANUAL, check_own_charges_allowed};
+use crate::ledger::attempt::{MANUAL, check_not_paused, check_own_charges_allowed};
 use crate::ledger::money::has_open_news;
 use crate::ledger::record::{Context, Invoice, Phase};
 
@@ -94,7 +94,10 @@ fn own_case(cx: &Context, invoice: &Invoice, wall: WallTime) -> Collection {
         return Collection::NotDue { due_at };
     }
     let is_waiting = invoice.chargeable_from() > cx.scalars.now;
-    if !is_waiting && check_own_charges_allowed(cx).is_err() {
+    let provider = invoice.extension.provider.iter().flatten().next();
+    let is_paused = check_own_charges_allowed(cx).is_err()
+        || provider.is_some_and(|name| check_not_paused(cx, name).is_err());
+    if !is_waiting && is_paused {
         return Collection::NeedsPerson(PersonReason::ChargesPaused);
     }
     application_case(invoice, wall)

@@ -44,7 +44,7 @@ pub(super) use payment::tracked::{entry_of, holds_entry};
 pub(super) use payment::typed::{check_typed_date, follow_earlier_reversal, forget_charged};
 pub(super) use permission::begin::{answer_without_new_permission, lease_request, permit};
 pub(super) use permission::debt::{take_debt, take_submitted_debt};
-pub(super) use permission::due_call::due_call;
+pub(super) use permission::due_call::{due_call, is_troubled};
 pub(super) use permission::finish::{
     finish_own_charge, resolve_own_not_charged, take_permission_back,
 };

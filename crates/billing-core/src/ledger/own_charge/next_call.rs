@@ -2,7 +2,7 @@
 //! advice: an earlier or a later call is as safe. Changes nothing.
 
 use billing_leases::Attempt;
-use billing_types::limits::CALL_AGAIN_MS_MAX;
+use billing_types::limits::{CALL_AGAIN_MS_MAX, OTHER_PAYMENT_AWAITED_MS};
 use billing_types::own_payment::Pending;
 use billing_types::{Addition, OwnChargeState, WallTime};
 
@@ -50,7 +50,9 @@ pub(super) fn call_again_in_ms(
 /// Returns the time until the payment's expected end. A look-up can clear unclear news at once.
 pub(super) fn expected_in_ms(cx: &Context, pending: &Pending) -> u64 {
     let expected_at = pending.expected_at.filter(|_| !pending.is_unclear);
-    expected_at.map_or(0, |at| cx.wall_earliest().ms_until(at))
+    // From then on, the invoice is listed.
+    let latest = pending.since.plus(OTHER_PAYMENT_AWAITED_MS);
+    expected_at.map_or(0, |at| cx.wall_earliest().ms_until(at.min(latest)))
 }
 
 /// Returns how long a further call is of no use, or None if the invoice is finished.

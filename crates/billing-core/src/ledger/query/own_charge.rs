@@ -2,18 +2,17 @@
 
 use std::borrow::Cow;
 
-use billing_leases::Attempt;
 use billing_types::event_view::EventInvoiceView;
 use billing_types::own_charge::BeginRefusal;
 use billing_types::{
     BeginOwnCharge, EntryKind, FactKind, FencingToken, IdempotencyKey, InvoiceId, LookUpProof,
-    LostEntries, OwnInvoiceView, Reference, Rejection, UnpaidCause, WallTime,
+    LostEntries, OwnInvoiceView, Reference, Rejection, WallTime,
 };
 
 use crate::ledger::Ledger;
 use crate::ledger::collection::standing_refusals;
 use crate::ledger::own_charge::{
-    check_is_own, event_view_of, holds_entry, own_invoice_of, own_refusal,
+    check_is_own, event_view_of, holds_entry, is_troubled, own_invoice_of, own_refusal,
 };
 use crate::ledger::record::Invoice;
 use crate::ledger::tables::{SearchKey, unpack};
@@ -112,12 +111,7 @@ impl Ledger {
         {
             return None;
         }
-        let was_unknown = |attempt: &Attempt| attempt.own().is_some_and(|own| own.was_unknown);
-        // An invoice without a card is never sent, so it would use up each probe too.
-        let cause = invoice.extension.unpaid.map(|unpaid| unpaid.cause);
-        let is_troubled =
-            cause == Some(UnpaidCause::Temporary) || invoice.attempts().any(was_unknown);
-        Some(if is_troubled {
+        Some(if is_troubled(invoice) {
             Candidate::Troubled
         } else {
             Candidate::Fresh

@@ -1,6 +1,6 @@
 //! Stores when a submitted invoice is due, and for which provider. Lifts no wait and no deferral.
 
-use billing_types::{OwnSubmission, Rejection, WallTime, invalid};
+use billing_types::{OwnSubmission, Rejection, invalid};
 
 use crate::ledger::collection::own_due_at;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle};
@@ -16,8 +16,8 @@ pub(crate) fn check_due_date(
 ) -> Result<(), Rejection> {
     let is_outdated =
         submission.version.is_some() && submission.version < invoice.highest_version();
-    let is_moved = own_due_at(cx, invoice).is_some() && new_date(cx, invoice, submission).is_some();
-    if is_moved && !is_outdated && submission.version <= invoice.extension.due_date_version {
+    let is_other = submission.due_at.is_some() && submission.due_at != own_due_at(cx, invoice);
+    if is_other && !may_set_date(cx, invoice, submission) && !is_outdated && !invoice.is_settled() {
         let bound = format!(
             "as recorded for invoice {}. If its due date has changed, state a higher version",
             invoice.id
@@ -27,10 +27,8 @@ pub(crate) fn check_due_date(
     Ok(())
 }
 
-/// Returns the due date of the submission, unless that is recorded or no longer matters.
-fn new_date(cx: &Context, invoice: &Invoice, submission: &OwnSubmission) -> Option<WallTime> {
-    let is_new = submission.due_at != own_due_at(cx, invoice) && !invoice.is_settled();
-    submission.due_at.filter(|_| is_new)
+fn may_set_date(cx: &Context, invoice: &Invoice, submission: &OwnSubmission) -> bool {
+    own_due_at(cx, invoice).is_none() || submission.version > invoice.extension.due_date_version
 }
 
 /// Stores the provider and the due date of a submission that has passed [`check_due_date`].
@@ -38,7 +36,9 @@ pub(crate) fn schedule(cx: &mut Context, invoice: &mut InvoiceHandle, submission
     if invoice.extension.provider.as_ref() != Some(&submission.provider) {
         invoice.change().extension.provider = Some(submission.provider.clone());
     }
-    let Some(due_at) = new_date(cx, invoice, submission) else {
+    let is_new =
+        submission.due_at != own_due_at(cx, invoice) && may_set_date(cx, invoice, submission);
+    let Some(due_at) = submission.due_at.filter(|_| is_new) else {
         return;
     };
     if own_due_at(cx, invoice).is_some() {

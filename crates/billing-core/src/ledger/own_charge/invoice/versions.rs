@@ -3,11 +3,13 @@
 use crate::ledger::money::decide_by_balance;
 use billing_types::own_invoice::OwnVersion;
 use billing_types::{
-    Origin, OwnChargeState, OwnDebt, Owner, Priority, Reply, StateDebt, SubmitInvoice,
+    AmountMinor, Origin, OwnChargeState, OwnDebt, Owner, Priority, Reply, StateDebt, SubmitInvoice,
 };
 
 use crate::ledger::collection::asks_only_about_version;
-use crate::ledger::money::{adopt_one_sum_for_version, apply_statement, store_correction};
+use crate::ledger::money::{
+    MoneyChangeCause, adopt_one_sum_for_version, apply_statement, change_money, store_correction,
+};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, submission_of};
 
 /// Stores a new version, which must not be outdated, and corrects the debt if that is possible now.
@@ -106,8 +108,17 @@ fn restate(cx: &mut Context, invoice: &mut InvoiceHandle, next: &OwnDebt) -> boo
     let is_restated = apply_statement(cx, invoice, &correction).is_ok();
     if is_restated {
         invoice.change().extension.open_amount_at = None;
+        close_if_free(cx, invoice);
     }
     is_restated
+}
+
+/// Closes an invoice whose total has just become zero. Only its sum can do that, and an invoice
+/// without money has none yet.
+pub(crate) fn close_if_free(cx: &mut Context, invoice: &mut InvoiceHandle) {
+    if invoice.stated_amount() == Some(AmountMinor::ZERO) {
+        change_money(cx, invoice, MoneyChangeCause::Other, |_, _| {});
+    }
 }
 
 pub(crate) fn with_total(invoice: &Invoice, state: OwnChargeState) -> OwnChargeState {

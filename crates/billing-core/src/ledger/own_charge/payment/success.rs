@@ -278,7 +278,7 @@ fn amount_asked(invoice: &Invoice, attempt: Option<AttemptNumber>) -> (Option<Am
     let newest = amounts.next();
     let total = invoice.stated_amount().map(AmountMinor::get);
     let due = invoice.balance().due;
-    let is_lowered = total.is_some_and(|total| total != due);
+    let is_lowered = total.is_some_and(|total| total != due || total == 0);
     let has_versions = invoice.extension.version.is_some();
     let is_guess = match newest {
         Some(newest) if has_versions && attempt.is_none() && due > 0 && newest.get() != due => true,

@@ -127,14 +127,11 @@ pub(crate) fn permit(
     Ok(grant_begin(cx, invoice, begin, permission))
 }
 
-/// Gives an invoice without a named provider that of its caller. Only a submission replaces a name,
-/// because a caller may turn to a second provider for one attempt.
+/// Gives an invoice without a provider that of its caller. Only a submission replaces one, because a
+/// caller may turn to a second provider for one attempt.
 fn take_callers_provider(cx: &Context, invoice: &mut InvoiceHandle, begin: &Begin<'_>) {
-    let is_new = match &invoice.extension.provider {
-        None => true,
-        Some(known) => known.is_none() && begin.provider.is_some(),
-    };
-    if is_new && cx.has(Addition::DueInvoices) && invoice.has_own_charges() {
+    let is_new = invoice.extension.provider.is_none() && invoice.has_own_charges();
+    if is_new && cx.has(Addition::DueInvoices) {
         invoice.change().extension.provider = Some(begin.provider.cloned());
     }
 }
@@ -220,7 +217,7 @@ fn refusal_of_terms(cx: &Context, invoice: &Invoice, begin: &Begin<'_>) -> Optio
         return Some(OwnChargeState::Paused(why));
     }
     let due = invoice.balance().due;
-    (begin.amount.get() != due).then_some(OwnChargeState::OtherAmount { due })
+    (begin.amount.get() != due || due == 0).then_some(OwnChargeState::OtherAmount { due })
 }
 
 /// Whether this caller would send the key of the unresolved attempt, and need not look it up first.

@@ -1,16 +1,16 @@
 //! States the debt of a Begin or a submission, or compares it with the recorded one.
 
 use billing_types::{
-    Addition, AmountMinor, FencingToken, OwnChargeState, OwnDebt, OwnSubmission, Owner, Priority,
-    Rejection, Reply, StateDebt, invalid, rule,
+    Addition, FencingToken, OwnChargeState, OwnDebt, OwnSubmission, Owner, Priority, Rejection,
+    Reply, StateDebt, invalid, rule,
 };
 
 use super::refusals::{
     check_own_lease, note_answer_to_begin, refusal_of_other_payer, refuse_begin,
 };
 use super::request::Begin;
-use crate::ledger::money::{MoneyChangeCause, change_money, state_debt};
-use crate::ledger::own_charge::invoice::versions::with_total;
+use crate::ledger::money::state_debt;
+use crate::ledger::own_charge::invoice::versions::{close_if_free, with_total};
 use crate::ledger::own_charge::state::{check_not_for_workers, own_refusal, own_state};
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, Phase, submission_of};
 
@@ -118,10 +118,7 @@ fn state_own_debt(
     let submit = submission_of(&invoice.id, debt, Priority::default());
     state_debt(cx, invoice, &StateDebt::new(submit, Owner::Api))?;
     invoice.change().extension.own_charges = Some(());
-    if debt.total == AmountMinor::ZERO {
-        // The sum decides the status, and a new invoice has none yet.
-        change_money(cx, invoice, MoneyChangeCause::Other, |_, _| {});
-    }
+    close_if_free(cx, invoice);
     Ok(())
 }
 

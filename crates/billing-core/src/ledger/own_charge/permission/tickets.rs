@@ -34,7 +34,7 @@ pub(super) fn with_ticket(
     let (number, search) = match state {
         _ if !begin.caller.has_look_up => return state,
         OwnChargeState::Pending { .. } if rule!(OnlyOutcomeEndsPending) => {
-            (number_of_pending(invoice), BY_PAYMENT_ID)
+            (number_of_pending(cx, invoice), BY_PAYMENT_ID)
         }
         OwnChargeState::Pending { .. } | OwnChargeState::OutcomeUnknown { .. } => {
             let attempt = awaited_attempt(invoice).filter(|open| open.has_setting_of(begin.caller));
@@ -54,13 +54,14 @@ pub(super) fn with_ticket(
 }
 
 /// Returns the number under which to ask about the pending payment. One that only a look-up has
-/// shown has no attempt, and may get no webhook either.
-pub(super) fn number_of_pending(invoice: &Invoice) -> Option<AttemptNumber> {
+/// shown has no attempt, and may get no webhook either. Nor may one that is past its expected end.
+fn number_of_pending(cx: &Context, invoice: &Invoice) -> Option<AttemptNumber> {
     if let Some(attempt) = awaited_attempt(invoice) {
         return Some(attempt.number);
     }
     let payment = invoice.awaited_payment()?;
-    if payment.pending?.heard_at.is_some() {
+    let pending = payment.pending?;
+    if pending.heard_at.is_some() && pending.expected_at.is_none_or(|at| at > cx.wall_earliest()) {
         return None;
     }
     payment.attempt.or(invoice.next_number().ok())
