@@ -223,12 +223,13 @@ impl RunRecord {
         self.inner().sends.push(send);
     }
 
-    /// Records that a look-up has answered for an unused key of this invoice with an earlier payment.
-    pub fn misanswered(&self, invoice: &str) {
-        self.inner().misanswered.push(invoice.to_owned());
+    /// Records that a look-up has answered with another payment of the invoice, when it was asked
+    /// about a key or reference that no permission has had.
+    pub fn misanswered(&self, name: &str) {
+        self.inner().misanswered.push(name.to_owned());
     }
 
-    /// Returns the invoices of [`RunRecord::misanswered`] since the last call.
+    /// Returns the keys and references of [`RunRecord::misanswered`] since the last call.
     pub fn take_misanswered(&self) -> Vec<String> {
         std::mem::take(&mut self.inner().misanswered)
     }

@@ -18,9 +18,15 @@ pub struct IssuedKeysOnly {
     outside: Option<AuditRecord>,
     /// The keys of such payments and of transfers. Only an operator's decision may name them.
     numbered: BTreeSet<IdempotencyKey>,
-    /// A look-up has said that an unused key of these invoices has a payment. The ledger cannot tell
-    /// that from an attempt which a restore has lost.
+    /// Keys and references that no permission has had, but for which a look-up has shown a payment.
+    /// The ledger cannot tell that from an attempt which a restore has lost.
     misanswered: BTreeSet<String>,
+}
+
+impl IssuedKeysOnly {
+    fn is_misanswered(&self, key: &IdempotencyKey) -> bool {
+        self.misanswered.contains(&key.to_string()) || self.misanswered.contains(&key.reference())
+    }
 }
 
 impl Property for IssuedKeysOnly {
@@ -40,7 +46,7 @@ impl Property for IssuedKeysOnly {
         let Some(key) = &record.key else {
             return Ok(());
         };
-        if record.token == FencingToken::NONE && self.misanswered.contains(key.invoice.as_str()) {
+        if record.token == FencingToken::NONE && self.is_misanswered(key) {
             self.issued.insert(key.clone());
         }
         match &record.what {

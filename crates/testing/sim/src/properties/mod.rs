@@ -95,7 +95,7 @@ pub struct Observation<'a> {
     pub acts: &'a [HolderAct],
     /// Requests that can move money, as they reached the provider.
     pub sends: &'a [Send],
-    /// Invoices whose look-up has answered for an unused key with an earlier payment.
+    /// Keys and references that no permission has had, but for which a look-up has shown a payment.
     pub misanswered: &'a [String],
     /// Read at some of the checks only.
     pub books: Option<&'a Books>,

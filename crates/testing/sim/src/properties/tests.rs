@@ -264,6 +264,29 @@ fn a_charge_under_an_unknown_key_is_reported() {
 }
 
 #[test]
+fn a_wrong_answer_of_a_look_up_excuses_only_the_asked_key() {
+    let asked = IdempotencyKey::parse("simulated.2.inv-1").expect("a key");
+    let log = |key| Log::held(5).then_under(key, 1, 0, declined(Finality::Sticky));
+    for name in [asked.to_string(), asked.reference()] {
+        let property = || {
+            let mut property = issued_keys_only::IssuedKeysOnly::default();
+            let loose = guarantees(Provider::LooseKeys);
+            let observation = Observation {
+                misanswered: std::slice::from_ref(&name),
+                ..quiet_check(&loose)
+            };
+            assert!(property.observe(&observation).is_ok());
+            property
+        };
+        check_report(
+            property,
+            &log("simulated.2.inv-1"),
+            &log("simulated.3.inv-1"),
+        );
+    }
+}
+
+#[test]
 fn a_request_with_too_many_leases_is_reported() {
     let requests = RunRecord::default();
     let seen = |count: usize| -> Vec<SeenRecord> {

@@ -260,11 +260,6 @@ impl Books {
         payments.find(|payment| payment.status().is_paid())
     }
 
-    /// See [`RunRecord::misanswered`].
-    pub fn note_misanswered(&self) {
-        self.record.misanswered(&self.invoice);
-    }
-
     /// Lets the search show all that has happened so far.
     pub fn index(&mut self) {
         self.indexed_at = self.record.now();

@@ -44,6 +44,8 @@ pub enum Mishap {
 #[derive(Clone)]
 pub struct FunctionCall {
     pub invoice: String,
+    pub key: String,
+    pub reference: String,
     pub token: u64,
     pub amount: u64,
     pub is_continued: bool,
@@ -232,6 +234,8 @@ impl Company {
         let mut state = self.state.lock();
         state.calls.push(FunctionCall {
             invoice: debt.id.clone(),
+            key: permission.key().to_owned(),
+            reference: permission.reference().to_owned(),
             token: permission.token().0,
             amount: permission.amount_minor().cast_unsigned(),
             is_continued: permission.is_continued(),
@@ -257,6 +261,13 @@ impl Company {
 
     pub fn calls(&self) -> Vec<FunctionCall> {
         self.state.lock().calls.clone()
+    }
+
+    /// Whether a charge function has had a permission with this key or reference.
+    pub fn was_permitted(&self, name: &str) -> bool {
+        let state = self.state.lock();
+        let mut calls = state.calls.iter();
+        calls.any(|call| call.key == name || call.reference == name)
     }
 
     /// Whether the ledger has the invoice's fee, no charge function runs for it, and the provider has

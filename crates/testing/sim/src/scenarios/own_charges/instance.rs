@@ -339,6 +339,12 @@ impl Process {
         let name = asked.key().or(asked.reference()).unwrap_or_default();
         self.company
             .note(format_args!("{holder} finds for {name}: {found:?}"));
+        if call.setup.look_up == Some(Search::ByInvoice)
+            && found != LookUpOutcome::NoPayment
+            && !self.company.was_permitted(name)
+        {
+            self.machine.record.misanswered(name);
+        }
         let takes = if self.happens(6) {
             self.count(Event::LookUpAnsweredLate, debt);
             self.machine.random.between_ms(1_000, 12_000)

@@ -112,9 +112,6 @@ impl Setup {
         let Some(payment) = books.search(text, asked.payment_id(), lag) else {
             return LookUpOutcome::NoPayment;
         };
-        if !is_by_attempt && !asked.is_open() {
-            books.note_misanswered();
-        }
         match payment.status() {
             Status::Pending | Status::WillRetry => LookUpOutcome::pending(&payment.id),
             Status::Returned if shows_money_back => {
