@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use billing_client::{ChargeError, Client, Failure, OwnEntry, PaymentNews, Rejection};
 
 use super::books::{Payment, Status};
@@ -157,6 +157,10 @@ fn news_in_export(payment: &Payment, debt: &Debt, verdict: &Verdict) -> Vec<Paym
 
 /// Step 4: finds the invoices whose total has risen since the customer's payment began. The company
 /// does not want such a fee, so the operator records a credit note for it.
+///
+/// The ledger refuses a note above the unpaid rest, and that rest is too low while one payment
+/// counts under two ids. Such an invoice is listed, so the operator leaves its fee to the clerk.
+/// Fails after any other refusal.
 pub fn waive_late_fees(world: &mut World, company: &Company) -> Result<()> {
     let debts = company.debts();
     let ids = debts.iter().map(|debt| debt.id.clone()).collect();
@@ -169,10 +173,17 @@ pub fn waive_late_fees(world: &mut World, company: &Company) -> Result<()> {
             continue;
         }
         let id = debt.id.clone();
-        insist(world, "waive a fee", async move |client| {
+        let answer = insist(world, "waive a fee", async move |client| {
             let note = OwnEntry::new(&format!("waiver_{id}"), FEE.cast_signed(), CURRENCY);
-            client.record_own_credit_note(&id, note).await
+            keep_refusal(client.record_own_credit_note(&id, note).await)
         })?;
+        if let Err(rejection) = answer {
+            let refusal = format!("the credit note of {} is refused: {rejection}", debt.id);
+            let has_two_entries = verdict.invoice.charge_references.len() > 1;
+            ensure!(verdict.is_listed && has_two_entries, refusal);
+            world.note(format_args!("{refusal}"));
+            continue;
+        }
         company.note_fee_waived(debt);
         company.count(Event::LateFeeWaived, debt);
     }
