@@ -135,9 +135,12 @@ impl Debt {
             2 => Some(EarlyPayment::OldAndRefunded),
             _ => None,
         };
-        // A debit needs a webhook or a look-up under its own id, and only a list shows a payment
-        // without an attempt.
-        let needs_webhooks = (early_payment.is_some() && !setups.iter().all(Setup::lists))
+        // Only a list shows a payment without an attempt, and the ledger asks for none once the
+        // invoice is cancelled.
+        let may_be_cancelled = matches!(change, Some(Change::Cancellation(_)));
+        let finds_early_payment = setups.iter().all(Setup::lists) && !may_be_cancelled;
+        // A debit needs a webhook or a look-up under its own id.
+        let needs_webhooks = (early_payment.is_some() && !finds_early_payment)
             || (method == Method::Debit && !all_look_up);
         Debt {
             // With a fixed width, no key is a part of another one.

@@ -88,7 +88,8 @@ pub fn check_one_charge(company: &Company) -> Result<()> {
 /// The properties `paid_or_listed` and `needs_no_person`: without any answer, each invoice becomes
 /// PAID or is listed for a person. It is not listed for an outcome that a look-up can settle.
 ///
-/// Only an attempt that no look-up with a proof can end may wait unlisted, and only for a day.
+/// Two things may wait unlisted, and only for a day: an attempt that no look-up with a proof can
+/// end, and a payment with unclear news whose look-up is blind.
 pub fn check_paid_or_listed(world: &mut World, company: &Company) -> Result<()> {
     const PROPERTY: &str = "paid_or_listed";
     let unmet = |world: &World, debt: &Debt, verdict: &Verdict| {
@@ -105,7 +106,9 @@ pub fn check_paid_or_listed(world: &mut World, company: &Company) -> Result<()> 
         }
     };
     let waits = |world: &World, debt: &Debt, verdict: &Verdict| {
-        !verdict.is_listed && lacks_believed_look_up(world, company, debt, verdict)
+        !verdict.is_listed
+            && (lacks_believed_look_up(world, company, debt, verdict)
+                || awaits_blind_look_up(debt, verdict))
     };
     let mut verdicts = wait_for_all(world, company, PROPERTY, |world, debt, verdict| {
         unmet(world, debt, verdict).filter(|_| !waits(world, debt, verdict))
@@ -133,6 +136,16 @@ pub fn check_paid_or_listed(world: &mut World, company: &Company) -> Result<()> 
         }
     }
     check_returns_wait(world, company)
+}
+
+/// Whether a blind look-up is to decide about a payment whose news is unclear. For example, an
+/// undated "pending" has come after the payment's failure.
+fn awaits_blind_look_up(debt: &Debt, verdict: &Verdict) -> bool {
+    let Some(own) = &verdict.collection.own_charge else {
+        return false;
+    };
+    let is_blind = |setup: &Setup| setup.look_up == Some(Search::Blind);
+    debt.setups.iter().any(is_blind) && own.pending.iter().any(|pending| pending.unclear)
 }
 
 /// Whether the invoice has an open attempt whose "no payment" no instance can prove.
