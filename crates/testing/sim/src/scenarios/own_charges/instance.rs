@@ -339,10 +339,7 @@ impl Process {
         let name = asked.key().or(asked.reference()).unwrap_or_default();
         self.company
             .note(format_args!("{holder} finds for {name}: {found:?}"));
-        if call.setup.look_up == Some(Search::ByInvoice)
-            && found != LookUpOutcome::NoPayment
-            && !self.company.was_permitted(name)
-        {
+        if call.setup.ignores_key(&found) && !self.company.was_permitted(name) {
             self.machine.record.misanswered(name);
         }
         let takes = if self.happens(6) {

@@ -76,6 +76,11 @@ impl Setup {
         matches!(self.look_up, Some(Search::List { .. }))
     }
 
+    /// Whether its look-up has found this payment without regard to the asked key.
+    pub fn ignores_key(&self, found: &LookUpOutcome) -> bool {
+        self.look_up == Some(Search::ByInvoice) && *found != LookUpOutcome::NoPayment
+    }
+
     pub fn request(&self, permission: &Permission) -> Request {
         let text = if self.sends_reference {
             permission.reference()

@@ -1,5 +1,6 @@
 //! The steps of a scripted story: one invoice, its books at the provider, and the real client.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -63,6 +64,8 @@ pub struct Stage {
     pub invoice: String,
     pub nodes: u64,
     pub books: Mutex<Books>,
+    /// The key or reference of each request that [`Stage::send`] has had.
+    permitted: Mutex<BTreeSet<String>>,
     record: RunRecord,
 }
 
@@ -74,6 +77,7 @@ impl Stage {
             invoice: invoice.to_owned(),
             nodes,
             books: Mutex::new(Books::new(invoice, KEYS, record.clone())),
+            permitted: Mutex::default(),
             record,
         }
     }
@@ -98,7 +102,14 @@ impl Stage {
     pub async fn call_lagging(&self, setup: Setup, fate: Fate, lag_s: u64) -> Result<()> {
         let send = async |permission| self.send(setup.request(&permission), fate);
         let lag = Duration::from_secs(lag_s);
-        let look_up = async |asked| Ok(setup.search(&self.books.lock(), &asked, lag));
+        let look_up = async |asked: LookUp| {
+            let found = setup.search(&self.books.lock(), &asked, lag);
+            let name = asked.key().or(asked.reference()).unwrap_or_default();
+            if setup.ignores_key(&found) && !self.permitted.lock().contains(name) {
+                self.record.misanswered(name);
+            }
+            Ok(found)
+        };
         self.call_with(setup, send, look_up).await
     }
 
@@ -136,6 +147,7 @@ impl Stage {
 
     /// Sends a request, and returns what the application's function would.
     pub fn send(&self, request: Request, fate: Fate) -> Fallible<ChargeOutcome> {
+        self.permitted.lock().insert(request.text.clone());
         match fate {
             Fate::Answered(status) => Ok(outcome_of(&self.execute(request, status))),
             Fate::ResponseLost(status) => {
