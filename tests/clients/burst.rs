@@ -16,6 +16,8 @@ const PROCESSES: usize = 50;
 const REQUESTS_PER_TEN_CHARGES_MAX: usize = 38;
 /// The copies that a new client may send at once.
 const FIRST_COPIES: usize = 10;
+/// The default of the clients' option `max_sends`.
+pub const SENDS_MAX: usize = 64;
 const READS_AT_ONCE: usize = 64;
 
 pub struct Burst {
@@ -43,13 +45,10 @@ impl Burst {
         format!("burst {} {} {TOTAL_MINOR}", self.prefix, self.charges)
     }
 
-    /// Fails if the nodes have got more Begins and reports than the budget of copies allows. A new
-    /// leader asks for each look-up again, which costs a further Begin.
-    pub fn check_requests(&self, requests: usize, elections: usize) -> Result<()> {
+    /// Fails if the nodes have got more Begins and reports than the budget of copies allows.
+    pub fn check_requests(&self, requests: usize) -> Result<()> {
         let needed = 3 * self.charges;
-        let max = self.charges * REQUESTS_PER_TEN_CHARGES_MAX / 10
-            + self.clients * FIRST_COPIES
-            + self.charges * elections;
+        let max = self.charges * REQUESTS_PER_TEN_CHARGES_MAX / 10 + self.clients * FIRST_COPIES;
         ensure!(
             (needed..=max).contains(&requests),
             "the nodes have got {requests} requests, and not {needed} to {max}"

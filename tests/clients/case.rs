@@ -2,6 +2,7 @@
 
 use billing_testkit::harness::own_charges::PaymentStatus;
 
+use crate::month::Plan;
 use crate::proxy::{Loss, Method};
 
 /// A story about one invoice and two instances of an application, or about many invoices.
@@ -17,17 +18,30 @@ pub struct Case {
 impl Case {
     /// Whether the case breaks or loads the nodes, so that no other case may run beside it.
     pub fn runs_alone(&self) -> bool {
-        self.is_burst() || self.has(|step| matches!(step, Step::KillLeader | Step::FreezeLeader))
+        self.loads_machine()
+            || self.has(|step| matches!(step, Step::KillLeader | Step::FreezeLeader))
+    }
+
+    /// Whether one client's run of it keeps the machine busy.
+    pub fn loads_machine(&self) -> bool {
+        self.is_burst() || self.month().is_some()
+    }
+
+    pub fn month(&self) -> Option<&'static Plan> {
+        match self.steps {
+            [Step::Month(plan)] => Some(plan),
+            _ => None,
+        }
     }
 
     pub fn is_burst(&self) -> bool {
         self.has(|step| matches!(step, Step::Burst(_)))
     }
 
-    /// Whether the case needs a provider of its own, because it depends on that provider's proof or
-    /// pause. The others test calls without a name.
+    /// Whether the case has a provider of its own. No other case then proves its look-up, or pauses
+    /// it with unknown outcomes.
     pub fn names_provider(&self) -> bool {
-        self.has(|step| matches!(step, Step::ChargesAnother(_) | Step::NewProvider))
+        !self.has(|step| matches!(step, Step::NoProviderName))
     }
 
     pub fn has_outage(&self) -> bool {
@@ -40,16 +54,25 @@ impl Case {
     }
 
     pub fn has_many_invoices(&self) -> bool {
-        self.is_burst() || self.has_outage()
+        self.loads_machine() || self.has_outage()
     }
 
     /// Whether a user's own adapter runs it only with `--optional`.
     pub fn is_optional(&self) -> bool {
-        self.has_many_invoices() || self.has(|step| matches!(step, Step::KeepConnections))
+        self.has_many_invoices()
+            || self.has(|step| {
+                matches!(
+                    step,
+                    Step::KeepConnections | Step::AtMost(_) | Step::States(0, _)
+                )
+            })
     }
 
     /// Whether it runs only with `--long`.
     pub fn is_long(&self) -> bool {
+        if let Some(plan) = self.month() {
+            return plan.is_long;
+        }
         self.is_burst() && self.has(|step| matches!(step, Step::SlowDisks | Step::FreezeLeader))
     }
 
@@ -133,13 +156,14 @@ pub enum Step {
     GivesUp(Who),
     /// The running call must end with any answer but `paid`.
     Returns(Who),
-    /// The instance pays another invoice at a provider that only this case names. A look-up that
-    /// works proves itself by that payment.
+    /// The instance pays another invoice. A look-up that works proves itself by that payment.
     ChargesAnother(Who),
     /// The instance calls `charge_once` again and again, until the invoice is listed for a person.
     CallsUntilListed(Who),
     /// Later calls state this total and version.
     States(i64, u64),
+    /// Later calls pass this `at_most_minor`.
+    AtMost(i64),
     /// The instance reports the present status of the booked payment, as its webhook would.
     Reports(Who),
     Cancel(Who),
@@ -155,6 +179,8 @@ pub enum Step {
     RunIsPaused(Who),
     /// The instance calls for those invoices again and again, until each is paid.
     RunIsPaid(Who),
+    /// Instances with Ana's times collect a month of invoices by `run`. Must be the only step.
+    Month(&'static Plan),
 
     /// The provider makes a payment for the held request, or changes that payment's status.
     Book(PaymentStatus),
@@ -167,8 +193,9 @@ pub enum Step {
     /// rollback. The case fails if a request has its reference.
     BookLost(u32, PaymentStatus),
     Respond(Reply),
-    /// Only this case names the provider, so its look-up has no proof. Must be the first step.
-    NewProvider,
+    /// The calls name no provider. All such cases count as one provider, so together they must leave
+    /// fewer than the ten unknown outcomes that can pause it.
+    NoProviderName,
     /// The case fails if a faulty search gets no look-up.
     SetSearch(Search),
     /// While it is down, the provider answers each charge with status 503, and charges nothing.
@@ -181,6 +208,8 @@ pub enum Step {
     DelayResponses,
     /// Waits until the provider keeps a response.
     ResponseIsDelayed,
+    /// It must keep no more responses than a client may have sends and look-ups at once.
+    FewResponsesAreDelayed,
     SendResponses,
 
     /// Disturbs the instance's calls of this method at all nodes. The case fails if none is hit.
@@ -222,4 +251,6 @@ pub enum Step {
     ConfirmNotCharged,
     /// A person allows a new attempt now.
     Retry,
+    /// The application records a credit note of this amount.
+    CreditNote(i64),
 }

@@ -1,5 +1,8 @@
 //! The table of cases. Each invoice is 49.00 EUR. At the end of each case, the ledger must agree with
-//! the provider's books, and must not need a person, unless the provider has charged twice.
+//! the provider's books, and must not need a person, unless the provider has charged twice. A month
+//! has its own judge.
+
+use std::time::Duration;
 
 use billing_testkit::harness::own_charges::PaymentStatus::{
     Failed, Pending, Refunded, Returned, Succeeded,
@@ -11,6 +14,7 @@ use crate::case::Search::{Blind, Fails, Lags, Works};
 use crate::case::Step::*;
 use crate::case::Who::{Ana, Ben};
 use crate::case::{Case, LONG, Times};
+use crate::month::{self, Outage, Plan};
 use crate::proxy::Loss::{AllReplies, AllRequests, DelayedReplies, FirstReply, FirstRequest};
 use crate::proxy::Method::{Begin, Finish, Renew};
 
@@ -27,12 +31,20 @@ const BURST: Times = Times {
     send_window_ms: 30_000,
     ..LONG
 };
+/// A killed instance's invoices can be looked up after seconds.
+const MONTH: Times = Times {
+    ttl_ms: 3_000,
+    send_window_ms: 3_000,
+    in_flight_ms: 1_000,
+    ..LONG
+};
 
 pub const CASES: &[Case] = &[
     Case {
         name: "two_instances_at_once",
         times: LONG,
         steps: &[
+            NoProviderName,
             Race,
             Book(Succeeded),
             Respond(Payment),
@@ -46,6 +58,7 @@ pub const CASES: &[Case] = &[
         name: "decline_and_late_fee",
         times: LONG,
         steps: &[
+            NoProviderName,
             Sends(Ana),
             Respond(Decline),
             Answers(Ana, "not_before"),
@@ -76,6 +89,29 @@ pub const CASES: &[Case] = &[
             Calls(Ana, "paid"),
         ],
         kept: ONCE,
+    },
+    Case {
+        name: "at_most",
+        times: LONG,
+        steps: &[
+            AtMost(4_000),
+            Calls(Ana, "other_amount"),
+            AtMost(0),
+            Calls(Ana, "other_amount"),
+            AtMost(-100),
+            Calls(Ana, "other_amount"),
+            ProviderRequests(0),
+            CreditNote(1_400),
+            AtMost(4_000),
+            Calls(Ana, "paid"),
+        ],
+        kept: &[3_500],
+    },
+    Case {
+        name: "total_of_zero",
+        times: LONG,
+        steps: &[States(0, 1), Calls(Ana, "paid"), ProviderRequests(0)],
+        kept: &[],
     },
     // The network between the client and the nodes.
     Case {
@@ -240,6 +276,7 @@ pub const CASES: &[Case] = &[
             ..LONG
         },
         steps: &[
+            NoProviderName,
             Sends(Ana),
             Book(Succeeded),
             Kill(Ana),
@@ -512,6 +549,7 @@ pub const CASES: &[Case] = &[
         name: "debit_succeeds_by_look_up",
         times: LONG,
         steps: &[
+            NoProviderName,
             Sends(Ana),
             Book(Pending),
             Respond(Payment),
@@ -611,7 +649,6 @@ pub const CASES: &[Case] = &[
         name: "look_up_raises_after_the_charge",
         times: LONG,
         steps: &[
-            NewProvider,
             Sends(Ana),
             SetSearch(Fails),
             Book(Succeeded),
@@ -681,7 +718,6 @@ pub const CASES: &[Case] = &[
         name: "check_finds_a_hidden_resend",
         times: SHORT_FLIGHT,
         steps: &[
-            NewProvider,
             Sends(Ana),
             Book(Succeeded),
             Respond(Payment),
@@ -762,7 +798,12 @@ pub const CASES: &[Case] = &[
         times: BURST,
         steps: &[
             CountRequests(Ana),
+            DelayResponses,
             Burst(Ana),
+            ResponseIsDelayed,
+            PassMs(1_000),
+            FewResponsesAreDelayed,
+            SendResponses,
             BurstIsPaid(Ana),
             FewRequests(Ana),
         ],
@@ -791,6 +832,63 @@ pub const CASES: &[Case] = &[
             SendResponses,
             BurstIsPaid(Ana),
         ],
+        kept: ONCE,
+    },
+    // Months.
+    Case {
+        name: "small_month",
+        times: MONTH,
+        steps: &[Month(&Plan {
+            invoices: 50,
+            instances: 2,
+            handlers: 4,
+            kills: &[month::Kill {
+                at: 10,
+                has_arrived: false,
+            }],
+            // Too short for a pause, whose probes take seconds.
+            outage: Outage {
+                at: 15,
+                time_min: Duration::ZERO,
+                failures_min: 4,
+                failed_look_ups: 1,
+            },
+            // The new leader hands out the killed instance's ids without their wait of ten seconds.
+            leader_killed_at: 35,
+            is_long: false,
+        })],
+        kept: ONCE,
+    },
+    Case {
+        name: "full_month",
+        times: MONTH,
+        steps: &[Month(&Plan {
+            invoices: 1_000,
+            instances: 3,
+            handlers: 8,
+            kills: &[
+                month::Kill {
+                    at: 100,
+                    has_arrived: true,
+                },
+                month::Kill {
+                    at: 550,
+                    has_arrived: false,
+                },
+                month::Kill {
+                    at: 900,
+                    has_arrived: true,
+                },
+            ],
+            outage: Outage {
+                at: 250,
+                time_min: Duration::from_secs(10),
+                failures_min: 20,
+                failed_look_ups: 10,
+            },
+            leader_killed_at: 700,
+            is_long: true,
+        })],
         kept: ONCE,
     },
 ];

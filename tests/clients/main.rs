@@ -6,6 +6,7 @@ mod burst;
 mod case;
 mod cases;
 mod instance;
+mod month;
 mod nodes;
 mod outage;
 mod play;
@@ -39,10 +40,10 @@ struct Args {
     /// Only the adapter that this shell command starts
     #[arg(long, conflicts_with = "client")]
     program: Option<String>,
-    /// Also run the optional cases for that adapter, which must have the command `burst`
+    /// Also run the optional cases for that adapter, which must have the optional commands
     #[arg(long, requires = "program")]
     optional: bool,
-    /// Also run the bursts on slow disks and at a frozen leader, which take minutes
+    /// Also run the full month, and the bursts on slow disks and at a frozen leader, which take minutes
     #[arg(long)]
     long: bool,
     /// How many cases run at once. Most of their time is waiting
@@ -71,14 +72,18 @@ impl Args {
         if let Some(program) = &self.program {
             return vec![Adapter::Program(program)];
         }
-        if let Some(client) = &self.client {
-            return vec![Adapter::Client(client)];
+        let clients = match &self.client {
+            Some(client) => vec![client.as_str()],
+            None => CLIENTS.to_vec(),
+        };
+        if case.month().is_some() {
+            return clients.into_iter().flat_map(Adapter::with_run).collect();
         }
         let faulty = MISTAKES
             .iter()
-            .filter(|mistake| mistake.case == case.name)
+            .filter(|mistake| self.client.is_none() && mistake.case == case.name)
             .map(Adapter::Faulty);
-        CLIENTS
+        clients
             .into_iter()
             .map(Adapter::Client)
             .chain(faulty)
@@ -160,7 +165,7 @@ async fn run_all(args: &Args, cases: &[&Case], folder: &Path) -> Result<()> {
         .collect()
         .await;
     for case in alone {
-        if case.is_burst() {
+        if case.loads_machine() {
             // The clients take turns, because each of them alone keeps the machine busy.
             for adapter in args.adapters_for(case) {
                 results.push(passes(case, adapter, &nodes, LeaderFault::new(), folder).await);
@@ -197,11 +202,12 @@ async fn passes(
         adapter,
         play(case, adapter, nodes, leader_fault, folder).await,
     ) {
-        (Adapter::Faulty(_), Ok(())) => Err(anyhow!("this faulty client has passed")),
+        (Adapter::Faulty(_), Ok(_)) => Err(anyhow!("this faulty client has passed")),
         (Adapter::Faulty(mistake), Err(error)) if error.to_string().contains(mistake.failure) => {
             Ok(format!("ok, it fails as it must: {}", mistake.failure))
         }
-        (_, result) => result.map(|()| "ok".to_owned()),
+        (_, Ok(Some(figures))) => Ok(format!("ok: {figures}")),
+        (_, result) => result.map(|_| "ok".to_owned()),
     };
     let seconds = started.elapsed().as_secs_f64();
     let title = format!("{} {} ({seconds:.1} s)", adapter.name(), case.name);

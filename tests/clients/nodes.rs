@@ -85,11 +85,6 @@ impl Nodes {
         Ok(())
     }
 
-    pub async fn term(&self) -> Result<u64> {
-        let (_, term) = self.cluster.lock().await.wait_for_agreement().await?;
-        Ok(term)
-    }
-
     pub async fn kill_leader(&self) -> Result<()> {
         let mut cluster = self.cluster.lock().await;
         let leader = cluster.wait_for_leader().await?;

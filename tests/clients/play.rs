@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use billing_client::OwnEntry;
 use billing_client::v1::{self, ChargeReason};
 use billing_env::Env;
 use billing_testkit::harness::own_charges::{PaymentStatus, TOTAL_MINOR};
@@ -14,9 +15,10 @@ use futures::future::select_all;
 use tokio::time::{sleep, timeout};
 
 use crate::adapters::{Adapter, rust::reason_word};
-use crate::burst::{Burst, judge_each};
-use crate::case::{Case, LONG, Step, Who};
+use crate::burst::{Burst, SENDS_MAX, judge_each};
+use crate::case::{Case, LONG, Step, Times, Who};
 use crate::instance::Instance;
+use crate::month;
 use crate::nodes::{Address, LeaderFault, Nodes};
 use crate::outage;
 use crate::provider::Provider;
@@ -33,14 +35,15 @@ const CALL_AGAIN_AFTER: Duration = Duration::from_secs(1);
 const ERRORS_MAX: usize = 2;
 const LOG_LINES_SHOWN: usize = 15;
 
-/// Runs the case. An error names the failed step, and has the end of the adapters' stderr.
+/// Runs the case, and returns its figures if it has any. An error names the failed step, and has the
+/// end of the adapters' stderr.
 pub async fn play(
     case: &Case,
     adapter: Adapter<'_>,
     nodes: &Nodes,
     leader_fault: LeaderFault,
     folder: &Path,
-) -> Result<()> {
+) -> Result<Option<String>> {
     let invoice_id = format!("{}-{}", adapter.name(), case.name);
     let provider = Provider::start(case.times.keys_honoured_ms > 0).await?;
     let mut run = CaseRun {
@@ -54,9 +57,10 @@ pub async fn play(
         invoice_id,
         total_minor: TOTAL_MINOR,
         version: 1,
+        at_most_minor: None,
+        figures: None,
         instances: BTreeMap::new(),
         proxies: BTreeMap::new(),
-        counted_from_term: 0,
         with_foreign_node: None,
         on_foreign_ledger: None,
         winner: None,
@@ -76,7 +80,7 @@ pub async fn play(
             .unwrap_or_else(|| anyhow!("after the last step"));
         return Err(error.context(format!("charged twice: the provider has kept {kept:?}")));
     }
-    result
+    result.map(|()| run.figures)
 }
 
 struct CaseRun<'a> {
@@ -90,11 +94,11 @@ struct CaseRun<'a> {
     invoice_id: String,
     total_minor: i64,
     version: u64,
+    at_most_minor: Option<i64>,
+    figures: Option<String>,
     instances: BTreeMap<Who, Instance>,
     /// An instance without a proxy calls the nodes directly.
     proxies: BTreeMap<Who, Proxy>,
-    /// The Raft term at `CountRequests`.
-    counted_from_term: u64,
     with_foreign_node: Option<Who>,
     on_foreign_ledger: Option<Who>,
     /// The instance that has got the permission in [`Step::Race`].
@@ -109,11 +113,16 @@ impl CaseRun<'_> {
     async fn all_steps(&mut self) -> Result<()> {
         for (number, step) in (1..).zip(self.case.steps) {
             let time_max = match step {
-                Step::BurstIsPaid(_) | Step::RunIsPaid(_) => MANY_INVOICES_TIME_MAX,
+                Step::BurstIsPaid(_) | Step::RunIsPaid(_) | Step::Month(_) => {
+                    MANY_INVOICES_TIME_MAX
+                }
                 _ => STEP_TIME_MAX,
             };
             let result = match timeout(time_max, self.step(*step)).await {
                 Ok(result) => result,
+                Err(_) if self.case.month().is_some() => {
+                    Err(anyhow!("not done after {time_max:?}"))
+                }
                 Err(_) if self.case.has_many_invoices() => {
                     let requests = self.provider.state().requests;
                     Err(anyhow!(
@@ -129,6 +138,10 @@ impl CaseRun<'_> {
                 }
             };
             result.with_context(|| format!("step {number}, {step:?}"))?;
+        }
+        if self.case.month().is_some() {
+            // Its only step has judged it.
+            return Ok(());
         }
         let ids = if self.case.is_burst() {
             self.burst.invoice_ids()
@@ -208,6 +221,7 @@ impl CaseRun<'_> {
                 self.total_minor = total_minor;
                 self.version = version;
             }
+            Step::AtMost(amount_minor) => self.at_most_minor = Some(amount_minor),
             Step::Reports(who) => {
                 let news = self.provider.state().news()?;
                 self.tell(who, &news).await?;
@@ -233,6 +247,14 @@ impl CaseRun<'_> {
                 let instance = self.instances.get_mut(&who).context("no instance")?;
                 outage::run_is_paid(instance, &self.invoice_id).await?;
             }
+            Step::Month(plan) => {
+                let start = |provider: &str| {
+                    let ledger_name = &self.nodes.ledger_name;
+                    self.spawn(&self.addresses, ledger_name, provider, self.case.times)
+                };
+                let figures = month::play(plan, &self.invoice_id, self.nodes, &start).await?;
+                self.figures = Some(figures);
+            }
 
             Step::ProviderIsDown(is_down) => self.provider.state().is_down = is_down,
             Step::Book(status) => self.provider.state().book(status)?,
@@ -249,7 +271,7 @@ impl CaseRun<'_> {
                 provider.book_earlier(&self.invoice_id, reference, status);
             }
             // `provider_name` has read this step.
-            Step::NewProvider => {}
+            Step::NoProviderName => {}
             Step::Respond(reply) => self.provider.state().respond(reply)?,
             Step::SetSearch(search) => self.provider.state().set_search(search)?,
             Step::KeepConnections => {
@@ -263,7 +285,11 @@ impl CaseRun<'_> {
             }
             Step::DelayResponses => self.provider.state().delay_responses(),
             Step::ResponseIsDelayed => {
-                until(async || Ok(self.provider.state().has_delayed_response())).await?
+                until(async || Ok(self.provider.state().delayed_responses() > 0)).await?
+            }
+            Step::FewResponsesAreDelayed => {
+                let open = self.provider.state().delayed_responses();
+                ensure!(open <= SENDS_MAX, "{open} requests are open at once");
             }
             Step::SendResponses => self.provider.state().send_responses(),
 
@@ -274,15 +300,8 @@ impl CaseRun<'_> {
             Step::Mend(who) => self.proxies[&who].mend(),
             Step::ForeignNodeFirst(who) => self.with_foreign_node = Some(who),
             Step::UsesForeignLedger(who) => self.on_foreign_ledger = Some(who),
-            Step::CountRequests(who) => {
-                self.proxies.insert(who, Proxy::default());
-                self.counted_from_term = self.nodes.term().await?;
-            }
-            Step::FewRequests(who) => {
-                let elections = self.nodes.term().await? - self.counted_from_term;
-                let requests = self.proxies[&who].requests();
-                self.burst.check_requests(requests, elections.try_into()?)?;
-            }
+            Step::CountRequests(who) => drop(self.proxies.insert(who, Proxy::default())),
+            Step::FewRequests(who) => self.burst.check_requests(self.proxies[&who].requests())?,
             Step::SlowDisks => self.leader_fault.inject(self.nodes.slow_disks()).await?,
             Step::KillLeader => self.leader_fault.inject(self.nodes.kill_leader()).await?,
             Step::FreezeLeader => self.leader_fault.inject(self.nodes.freeze_leader()).await?,
@@ -325,6 +344,13 @@ impl CaseRun<'_> {
                     .retry_own_invoice(&self.invoice_id, "new-card")
                     .await?;
             }
+            Step::CreditNote(amount_minor) => {
+                let id = format!("note-{}", self.invoice_id);
+                let note = OwnEntry::new(&id, amount_minor, "EUR");
+                client
+                    .record_own_credit_note(&self.invoice_id, note)
+                    .await?;
+            }
         }
         Ok(())
     }
@@ -356,10 +382,13 @@ impl CaseRun<'_> {
     }
 
     async fn start_charge(&mut self, who: Who) -> Result<()> {
-        let command = format!(
+        let mut command = format!(
             "charge {} {} {}",
             self.invoice_id, self.total_minor, self.version
         );
+        if let Some(at_most_minor) = self.at_most_minor {
+            command = format!("{command} {at_most_minor}");
+        }
         self.tell(who, &command).await
     }
 
@@ -441,18 +470,33 @@ impl CaseRun<'_> {
                 node.http = proxy.listen(&node.http, Protocol::Http).await?;
             }
         }
-        let (endpoints, urls): (Vec<_>, Vec<_>) = addresses
-            .into_iter()
-            .map(|node| (node.grpc, format!("http://{}", node.http)))
+        let times = if who == Who::Ana {
+            self.case.times
+        } else {
+            LONG
+        };
+        self.spawn(&addresses, ledger_name, &self.provider_address, times)
+    }
+
+    /// Starts an adapter. The times that describe the provider are those of the case, not of `own`.
+    fn spawn(
+        &self,
+        nodes: &[Address],
+        ledger_name: &str,
+        provider_address: &str,
+        own: Times,
+    ) -> Result<Instance> {
+        let (endpoints, urls): (Vec<_>, Vec<_>) = nodes
+            .iter()
+            .map(|node| (node.grpc.as_str(), format!("http://{}", node.http)))
             .unzip();
         let shared = self.case.times;
-        let own = if who == Who::Ana { shared } else { LONG };
         let mut command = self.adapter.command(&self.folder)?;
         command
             .env("BILLINGD_ENDPOINTS", endpoints.join(","))
             .env("BILLINGD_URLS", urls.join(","))
             .env("BILLINGD_LEDGER", ledger_name)
-            .env("PROVIDER_URL", format!("http://{}", self.provider_address))
+            .env("PROVIDER_URL", format!("http://{provider_address}"))
             .env("PROVIDER_NAME", self.provider_name())
             .env("PROVIDER_TIMEOUT_MS", own.provider_timeout_ms.to_string())
             .env("TTL_MS", own.ttl_ms.to_string())

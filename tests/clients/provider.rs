@@ -130,8 +130,8 @@ impl ProviderState {
         self.delayed = Some(Vec::new());
     }
 
-    pub fn has_delayed_response(&self) -> bool {
-        self.delayed.as_ref().is_some_and(|all| !all.is_empty())
+    pub fn delayed_responses(&self) -> usize {
+        self.delayed.as_ref().map_or(0, Vec::len)
     }
 
     /// Sends the delayed responses, and delays no further one.

@@ -4,9 +4,11 @@ import billingd.ChargeRequest;
 import billingd.ChargeState;
 import billingd.Charged;
 import billingd.Client;
+import billingd.ClientBuilder;
 import billingd.Declined;
 import billingd.Failed;
 import billingd.Found;
+import billingd.InvoiceHandler;
 import billingd.LookUp;
 import billingd.LookUpAnswer;
 import billingd.NoAnswer;
@@ -17,6 +19,7 @@ import billingd.Permission;
 import billingd.Refunded;
 import billingd.Returned;
 import billingd.SendOutcome;
+import billingd.SubmitRequest;
 import com.google.gson.JsonObject;
 import com.google.gson.JsonParser;
 import java.io.BufferedReader;
@@ -41,30 +44,74 @@ import java.util.concurrent.atomic.AtomicInteger;
 /** The suite's application for the Java client. It has no retries and no rules of its own. */
 final class Adapter {
     private static final Duration RETRY_IN = Duration.ofSeconds(1);
+    private static final Duration EXPECTED_IN = Duration.ofSeconds(1);
     private static final HttpClient HTTP =
             HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
-    private static final Client CLIENT = Client.builder(System.getenv("BILLINGD_URLS"))
-            .ledger(System.getenv("BILLINGD_LEDGER"))
-            .build();
+    private static final Client CLIENT = connect();
+    /** Held during the command {@code run}, so that the JVM does not exit before its answer. */
+    private static final Object RUNNING = new Object();
 
     public static void main(String[] arguments) throws IOException, InterruptedException {
-        Runtime.getRuntime().addShutdownHook(new Thread(CLIENT::drain));
+        Runtime.getRuntime().addShutdownHook(new Thread(Adapter::drain));
         var commands = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         Thread charging = null;
         for (String line = commands.readLine(); line != null; line = commands.readLine()) {
             String[] words = line.split(" ");
             switch (words[0]) {
                 case "charge" -> {
-                    charging = new Thread(() -> answer(() -> charge(words[1], words[2], words[3])));
+                    String atMost = words.length > 4 ? words[4] : null;
+                    charging = new Thread(
+                            () -> answer(() -> charge(words[1], words[2], words[3], atMost)));
                     charging.start();
                 }
                 case "burst" -> burst(words[1], Integer.parseInt(words[2]), words[3]);
                 case "cancel" -> charging.interrupt();
                 case "news" -> answer(() -> news(words));
+                case "run" -> run(words[1], words[2], Integer.parseInt(words[3]));
+                case "submit" -> answer(() -> submit(words[1], words[2], Long.parseLong(words[3])));
                 default -> throw new IllegalArgumentException(line);
             }
         }
         CLIENT.close();
+    }
+
+    private static Client connect() {
+        ClientBuilder builder = Client.builder(System.getenv("BILLINGD_URLS"))
+                .ledger(System.getenv("BILLINGD_LEDGER"));
+        if (!System.getenv("PROVIDER_NAME").isEmpty()) {
+            builder.provider(System.getenv("PROVIDER_NAME"));
+        }
+        return builder.build();
+    }
+
+    private static void drain() {
+        CLIENT.drain();
+        synchronized (RUNNING) {
+            System.out.flush();
+        }
+    }
+
+    private static ChargeState submit(String invoiceId, String totalMinor, long dueAtMs) {
+        var request = SubmitRequest.builder(invoiceId)
+                .totalMinor(Long.parseLong(totalMinor))
+                .currency("EUR")
+                .customerId("cus_42")
+                .version(1);
+        if (dueAtMs != 0) {
+            request.dueAt(Instant.ofEpochMilli(dueAtMs));
+        }
+        return CLIENT.submitOwnInvoice(request.build()).state();
+    }
+
+    private static void run(String prefix, String totalMinor, int maxHandlers) {
+        InvoiceHandler collect = invoiceId -> {
+            System.out.println(invoiceId);
+            charge(invoiceId, totalMinor, "1", totalMinor);
+        };
+        synchronized (RUNNING) {
+            CLIENT.run(collect, prefix, maxHandlers);
+            System.out.println("stopped");
+        }
     }
 
     private static void answer(Callable<ChargeState> call) {
@@ -86,7 +133,7 @@ final class Adapter {
                 try {
                     started.countDown();
                     started.await();
-                    ChargeState state = charge(invoiceId, totalMinor, "1");
+                    ChargeState state = charge(invoiceId, totalMinor, "1", null);
                     if (state.reason() == ChargeReason.PAID) {
                         paid.incrementAndGet();
                     } else {
@@ -104,7 +151,8 @@ final class Adapter {
         System.out.println("paid " + paid);
     }
 
-    private static ChargeState charge(String invoiceId, String totalMinor, String version)
+    private static ChargeState charge(
+            String invoiceId, String totalMinor, String version, String atMostMinor)
             throws Exception {
         var request = ChargeRequest.builder(invoiceId)
                 .totalMinor(Long.parseLong(totalMinor))
@@ -116,8 +164,8 @@ final class Adapter {
                 .inFlight(setting("IN_FLIGHT_MS"))
                 .sendsReference(true)
                 .lookUp(Adapter::lookUp);
-        if (!System.getenv("PROVIDER_NAME").isEmpty()) {
-            request.provider(System.getenv("PROVIDER_NAME"));
+        if (atMostMinor != null) {
+            request.atMostMinor(Long.parseLong(atMostMinor));
         }
         if (!setting("KEYS_HONOURED_MS").isZero()) {
             request.keysHonoured(setting("KEYS_HONOURED_MS"));
@@ -178,7 +226,7 @@ final class Adapter {
         String id = payment.get("id").getAsString();
         return switch (payment.get("status").getAsString()) {
             case "succeeded" -> new Charged(id);
-            case "pending" -> new Pending(id);
+            case "pending" -> new Pending(id, EXPECTED_IN);
             case "failed" -> new Failed(id, "no_funds", RETRY_IN);
             default -> throw new IOException("an unknown status");
         };

@@ -25,7 +25,7 @@ pub const MISTAKES: &[Mistake] = &[
     Mistake {
         name: "derived-request-id",
         case: "decline_and_late_fee",
-        failure: "step 1, Sends(Ana): no request has come",
+        failure: "step 2, Sends(Ana): no request has come",
     },
     // Only the holder's name lets the ledger tell two requests with the same id apart.
     Mistake {
@@ -47,14 +47,23 @@ pub const MISTAKES: &[Mistake] = &[
 
 #[derive(Clone, Copy)]
 pub enum Adapter<'a> {
-    /// One of [`CLIENTS`].
+    /// One of [`CLIENTS`], or `python-asyncio`.
     Client(&'a str),
     Faulty(&'a Mistake),
     /// A user's shell command.
     Program(&'a str),
 }
 
-impl Adapter<'_> {
+impl<'a> Adapter<'a> {
+    /// Returns an adapter for each form of `run` that this client has.
+    pub fn with_run(client: &'a str) -> Vec<Adapter<'a>> {
+        match client {
+            "shell" => Vec::new(),
+            "python" => vec![Adapter::Client(client), Adapter::Client("python-asyncio")],
+            _ => vec![Adapter::Client(client)],
+        }
+    }
+
     pub fn name(&self) -> &str {
         match self {
             Adapter::Client(name) => name,
@@ -91,6 +100,10 @@ fn client(name: &str) -> Result<Command> {
             command.arg("--rust-adapter");
         }
         "python" => command = python("python.py"),
+        "python-asyncio" => {
+            command = python("python.py");
+            command.arg("--asyncio");
+        }
         "typescript" => {
             command = Command::new("node");
             command.arg(path_of("typescript.mjs"));

@@ -1,5 +1,9 @@
-"""The Python client's adapter: see docs/reference/client-suite.md. It cancels as Ctrl-C does."""
+"""The Python client's adapter: see docs/reference/client-suite.md. It cancels as Ctrl-C does.
 
+With `--asyncio`, the command `run` uses `run_async`.
+"""
+
+import asyncio
 import http.client
 import json
 import os
@@ -15,7 +19,11 @@ from typing import Any
 
 import billingd
 
-client = billingd.Client(os.environ["BILLINGD_ENDPOINTS"], ledger=os.environ["BILLINGD_LEDGER"])
+client = billingd.Client(
+    os.environ["BILLINGD_ENDPOINTS"],
+    ledger=os.environ["BILLINGD_LEDGER"],
+    provider=os.environ["PROVIDER_NAME"] or None,
+)
 
 
 def seconds(variable: str) -> float:
@@ -33,7 +41,7 @@ def status_of(status: str, payment_id: str, amount: Any = None, currency: Any = 
         case "succeeded":
             return billingd.Charged(payment_id, amount_minor=amount, currency=currency)
         case "pending":
-            return billingd.Pending(payment_id, currency=currency)
+            return billingd.Pending(payment_id, expected_in=1, currency=currency)
         case "failed":
             return billingd.Failed(payment_id, "no_funds", retry_in=1)
         case "returned":
@@ -81,22 +89,69 @@ def look_up(asked: billingd.LookUp) -> list[billingd.Found]:
     ]
 
 
-def charge(invoice_id: str, total_minor: int, version: int) -> billingd.ChargeResult:
+def settings() -> dict[str, Any]:
+    """Returns the arguments that all charges share."""
+    return {
+        "currency": "EUR",
+        "customer_id": "cus_42",
+        "sends_reference": True,
+        "ttl": seconds("TTL_MS"),
+        "send_window": seconds("SEND_WINDOW_MS"),
+        "in_flight": seconds("IN_FLIGHT_MS"),
+        "keys_honoured": seconds("KEYS_HONOURED_MS") or None,
+    }
+
+
+def charge(
+    invoice_id: str, total_minor: int, version: int, at_most_minor: int | None = None
+) -> billingd.ChargeResult:
     return client.charge_once(
+        invoice_id,
+        total_minor=total_minor,
+        version=version,
+        at_most_minor=at_most_minor,
+        send=send,
+        look_up=look_up,
+        **settings(),
+    )
+
+
+def submit(invoice_id: str, total_minor: int, due_at_ms: int) -> billingd.OwnInvoice:
+    return client.submit_own_invoice(
         invoice_id,
         total_minor=total_minor,
         currency="EUR",
         customer_id="cus_42",
-        version=version,
-        send=send,
-        provider=os.environ["PROVIDER_NAME"] or None,
-        sends_reference=True,
-        look_up=look_up,
-        ttl=seconds("TTL_MS"),
-        send_window=seconds("SEND_WINDOW_MS"),
-        in_flight=seconds("IN_FLIGHT_MS"),
-        keys_honoured=seconds("KEYS_HONOURED_MS") or None,
+        version=1,
+        due_at=datetime.fromtimestamp(due_at_ms / 1000, UTC) if due_at_ms else None,
     )
+
+
+def collect_until_stopped(prefix: str, total_minor: int, max_handlers: int) -> None:
+    def announce(invoice_id: str) -> None:
+        # `print` may mix the lines of several threads.
+        os.write(sys.stdout.fileno(), f"{invoice_id}\n".encode())
+
+    def collect(invoice_id: str) -> None:
+        announce(invoice_id)
+        charge(invoice_id, total_minor, version=1, at_most_minor=total_minor)
+
+    async def collect_async(invoice_id: str) -> None:
+        announce(invoice_id)
+        await client.charge_once_async(
+            invoice_id,
+            total_minor=total_minor,
+            version=1,
+            at_most_minor=total_minor,
+            send=lambda permission: asyncio.to_thread(send, permission),
+            look_up=lambda asked: asyncio.to_thread(look_up, asked),
+            **settings(),
+        )
+
+    if "--asyncio" in sys.argv:
+        asyncio.run(client.run_async(collect_async, prefix=prefix, max_handlers=max_handlers))
+    else:
+        client.run(collect, prefix=prefix, max_handlers=max_handlers)
 
 
 def burst(prefix: str, count: int, total_minor: int) -> int:
@@ -120,8 +175,13 @@ def burst(prefix: str, count: int, total_minor: int) -> int:
 
 def run(command: list[str]) -> str:
     match command:
-        case ["charge", invoice_id, total, version]:
-            return charge(invoice_id, int(total), int(version)).state.reason.name.lower()
+        case ["charge", invoice_id, *numbers]:
+            return charge(invoice_id, *map(int, numbers)).state.reason.name.lower()
+        case ["submit", invoice_id, total, due_at_ms]:
+            return submit(invoice_id, int(total), int(due_at_ms)).state.reason.name.lower()
+        case ["run", prefix, total, max_handlers]:
+            collect_until_stopped(prefix, int(total), int(max_handlers))
+            return "stopped"
         case ["burst", prefix, count, total]:
             return f"paid {burst(prefix, int(count), int(total))}"
         case ["news", invoice_id, status, payment_id, reference, amount, at_ms]:

@@ -7,8 +7,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail};
 use billing_client::{
-    ChargeOutcome, Client, Found, LookUp, LookUpOutcome, OwnCharge, PaymentFailure, PaymentNews,
-    PaymentStatus, Permission, v1,
+    ChargeOutcome, Client, Found, LookUp, LookUpOutcome, OwnCharge, OwnSubmission, PaymentFailure,
+    PaymentNews, PaymentStatus, Permission, RunOptions, v1,
 };
 use billing_testkit::http::{Request, Response};
 use futures::future::join_all;
@@ -20,13 +20,18 @@ use tokio::signal::unix::{SignalKind, signal};
 type AnyError = Box<dyn Error + Send + Sync>;
 
 const RETRY_IN: Duration = Duration::from_secs(1);
+const EXPECTED_IN: Duration = Duration::from_secs(1);
 
 /// Runs commands until SIGTERM or the end of stdin.
 pub async fn serve() -> Result<()> {
-    let client = Client::builder()
+    let mut builder = Client::builder()
         .endpoints(env::var("BILLINGD_ENDPOINTS")?.split(','))
-        .ledger(&env::var("BILLINGD_LEDGER")?)
-        .build()?;
+        .ledger(&env::var("BILLINGD_LEDGER")?);
+    let provider = env::var("PROVIDER_NAME")?;
+    if !provider.is_empty() {
+        builder = builder.provider(&provider);
+    }
+    let client = builder.build()?;
     let mut sigterm = signal(SignalKind::terminate())?;
     let stdin = pipe::Receiver::from_owned_fd(rustix::io::dup(std::io::stdin())?)?;
     let mut lines = BufReader::new(stdin).lines();
@@ -59,9 +64,23 @@ pub fn reason_word(reason: v1::ChargeReason) -> String {
 /// Runs one command, and returns its answer.
 async fn run(client: &Client, line: &str) -> Result<String> {
     match line.split(' ').collect::<Vec<_>>()[..] {
-        ["charge", id, total, version] => {
-            let reason = charge(client, id, total.parse()?, version.parse()?).await?;
+        ["charge", id, total, version, ref rest @ ..] => {
+            let at_most_minor = rest.first().map(|word| word.parse()).transpose()?;
+            let reason =
+                charge(client, id, total.parse()?, version.parse()?, at_most_minor).await?;
             Ok(reason_word(reason))
+        }
+        ["submit", id, total, due_at_ms] => {
+            let mut invoice = OwnSubmission::new(id, total.parse()?, "EUR", "cus_42").version(1);
+            if due_at_ms != "0" {
+                invoice = invoice.due_at(UNIX_EPOCH + Duration::from_millis(due_at_ms.parse()?));
+            }
+            let state = client.submit_own_invoice(invoice).await?.state;
+            Ok(reason_word(state.context("no state")?.reason()))
+        }
+        ["run", prefix, total, max_handlers] => {
+            collect_until_sigterm(client, prefix, total.parse()?, max_handlers.parse()?).await?;
+            Ok("stopped".to_owned())
         }
         ["burst", prefix, count, total] => {
             let paid = burst(client, prefix, count.parse()?, total.parse()?).await;
@@ -85,16 +104,21 @@ async fn run(client: &Client, line: &str) -> Result<String> {
     }
 }
 
-async fn charge(client: &Client, id: &str, total: i64, version: u64) -> Result<v1::ChargeReason> {
+async fn charge(
+    client: &Client,
+    id: &str,
+    total: i64,
+    version: u64,
+    at_most_minor: Option<i64>,
+) -> Result<v1::ChargeReason> {
     let mut charge = OwnCharge::new(id, total, "EUR", "cus_42")
         .version(version)
         .sends_reference()
         .ttl(time("TTL_MS")?)
         .send_window(time("SEND_WINDOW_MS")?)
         .in_flight(time("IN_FLIGHT_MS")?);
-    let provider = env::var("PROVIDER_NAME")?;
-    if !provider.is_empty() {
-        charge = charge.provider(&provider);
+    if let Some(at_most_minor) = at_most_minor {
+        charge = charge.at_most_minor(at_most_minor);
     }
     if !time("KEYS_HONOURED_MS")?.is_zero() {
         charge = charge.keys_honoured(time("KEYS_HONOURED_MS")?);
@@ -104,12 +128,35 @@ async fn charge(client: &Client, id: &str, total: i64, version: u64) -> Result<v
     Ok(result.await?.state.reason())
 }
 
+async fn collect_until_sigterm(
+    client: &Client,
+    prefix: &str,
+    total: i64,
+    max_handlers: usize,
+) -> Result<()> {
+    let mut sigterm = signal(SignalKind::terminate())?;
+    let to_stop = client.clone();
+    tokio::spawn(async move {
+        sigterm.recv().await;
+        to_stop.stop();
+    });
+    let collect = |id: String| async move {
+        println!("{id}");
+        charge(client, &id, total, 1, Some(total)).await?;
+        Ok(())
+    };
+    let options = RunOptions::default()
+        .prefix(prefix)
+        .max_handlers(max_handlers);
+    Ok(client.run(collect, options).await?)
+}
+
 /// Charges `count` invoices at once, and returns how many are paid.
 async fn burst(client: &Client, prefix: &str, count: usize, total: i64) -> usize {
     let ids: Vec<_> = (0..count)
         .map(|number| format!("{prefix}-{number}"))
         .collect();
-    let results = join_all(ids.iter().map(|id| charge(client, id, total, 1))).await;
+    let results = join_all(ids.iter().map(|id| charge(client, id, total, 1, None))).await;
     let mut paid = 0;
     for (id, result) in ids.iter().zip(results) {
         match result {
@@ -179,7 +226,10 @@ fn status_of(payment: &Value) -> Result<PaymentStatus> {
             payment_id,
             amount_minor: payment["amount_minor"].as_i64(),
         }),
-        "pending" => Ok(PaymentStatus::pending(&payment_id)),
+        "pending" => Ok(PaymentStatus::Pending {
+            payment_id,
+            expected_in: Some(EXPECTED_IN),
+        }),
         "failed" => Ok(PaymentStatus::Failed {
             payment_id,
             failure: failure(),

@@ -55,12 +55,13 @@ look_up() {
   done
 }
 
-decimal() { printf '%d.%02d' $(($1 / 100)) $(($1 % 100)); }
+decimal() { printf '%s%d.%02d' "${1//[0-9]/}" $((${1#-} / 100)) $((${1#-} % 100)); }
 
 charge() {
   local flags=()
   ((KEYS_HONOURED_MS == 0)) || flags+=(--keys-honoured "${KEYS_HONOURED_MS}ms")
   [[ -z $PROVIDER_NAME ]] || flags+=(--provider "$PROVIDER_NAME")
+  [[ -z ${4-} ]] || flags+=(--at-most="$(decimal "$4")")
   exec env --default-signal=HUP "$BILLINGCTL" charge run "$1" \
     --total "$(decimal "$2")" --currency EUR --customer cus_42 --invoice-version "$3" \
     --ttl "${TTL_MS}ms" --send-window "${SEND_WINDOW_MS}ms" --in-flight "${IN_FLIGHT_MS}ms" "${flags[@]}" \

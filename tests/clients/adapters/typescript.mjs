@@ -5,9 +5,13 @@ import { createInterface } from "node:readline";
 import * as billingd from "../../../proto/typescript/lib/index.js";
 
 const { env } = process;
-const client = new billingd.Client(env.BILLINGD_URLS, { ledger: env.BILLINGD_LEDGER });
+const client = new billingd.Client(env.BILLINGD_URLS, {
+  ledger: env.BILLINGD_LEDGER,
+  provider: env.PROVIDER_NAME || undefined,
+});
 const SOON = { retryInMs: 1000 };
 let cancellation = new AbortController();
+let answered = Promise.resolve();
 
 /** The HTTP library has failed, or the provider has answered with a status 5xx. */
 class RequestEnded extends Error {}
@@ -35,20 +39,20 @@ async function callProvider(path, request = {}) {
 function statusOf({ status, id, amountMinor, currency }) {
   return {
     succeeded: billingd.Charged(id, { amountMinor, currency }),
-    pending: billingd.Pending(id, { currency }),
+    pending: billingd.Pending(id, { expectedInMs: 1000, currency }),
     failed: billingd.Failed(id, "no_funds", SOON),
     returned: billingd.Returned(id, { returnId: `back_${id}`, amountMinor }),
     refunded: billingd.Refunded(id, { refundId: `back_${id}`, amountMinor }),
   }[status];
 }
 
-async function chargeOnce(invoiceId, totalMinor, version) {
+async function chargeOnce(invoiceId, totalMinor, version, atMostMinor) {
   const result = await client.chargeOnce(invoiceId, {
     totalMinor: Number(totalMinor),
     currency: "EUR",
     customerId: "cus_42",
     version: Number(version),
-    provider: env.PROVIDER_NAME || undefined,
+    atMostMinor: atMostMinor === undefined ? undefined : Number(atMostMinor),
     sendsReference: true,
     ttlMs: Number(env.TTL_MS),
     sendWindowMs: Number(env.SEND_WINDOW_MS),
@@ -82,9 +86,9 @@ async function chargeOnce(invoiceId, totalMinor, version) {
   return result.state.reason;
 }
 
-function charge(invoiceId, totalMinor, version) {
+function charge(invoiceId, totalMinor, version, atMostMinor) {
   cancellation = new AbortController();
-  return chargeOnce(invoiceId, totalMinor, version);
+  return chargeOnce(invoiceId, totalMinor, version, atMostMinor);
 }
 
 async function burst(prefix, count, totalMinor) {
@@ -98,6 +102,27 @@ async function burst(prefix, count, totalMinor) {
   return `paid ${ends.filter((end) => end === "paid").length}`;
 }
 
+async function submit(invoiceId, totalMinor, dueAtUnixMs) {
+  const invoice = await client.submitOwnInvoice(invoiceId, {
+    totalMinor: Number(totalMinor),
+    currency: "EUR",
+    customerId: "cus_42",
+    version: 1,
+    dueAt: dueAtUnixMs === "0" ? undefined : new Date(Number(dueAtUnixMs)),
+  });
+  return invoice.state.reason;
+}
+
+async function run(prefix, totalMinor, maxHandlers) {
+  setMaxListeners(2 * Number(maxHandlers), cancellation.signal);
+  async function collect(invoiceId) {
+    console.log(invoiceId);
+    await chargeOnce(invoiceId, totalMinor, 1, totalMinor);
+  }
+  await client.run(collect, { prefix, maxHandlers: Number(maxHandlers) });
+  return "stopped";
+}
+
 async function news(invoiceId, status, id, reference, amountMinor, atUnixMs) {
   const payment = statusOf({ status, id, amountMinor: Number(amountMinor) });
   const options = { reference, at: new Date(Number(atUnixMs)) };
@@ -106,6 +131,7 @@ async function news(invoiceId, status, id, reference, amountMinor, atUnixMs) {
 
 async function stop() {
   await client.drain();
+  await answered;
   process.exit();
 }
 
@@ -115,8 +141,8 @@ for await (const line of createInterface({ input: process.stdin })) {
   if (command === "cancel") {
     cancellation.abort();
   } else {
-    const run = { burst, charge, news }[command];
-    run(...words).then(
+    const action = { burst, charge, news, run, submit }[command];
+    answered = action(...words).then(
       (answer) => console.log(answer),
       (error) => console.log(`error ${JSON.stringify(String(error))}`),
     );
