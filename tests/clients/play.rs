@@ -28,6 +28,8 @@ const STEP_TIME_MAX: Duration = Duration::from_secs(90);
 /// On slow disks, each round of 32 Begins takes a second or two. On a slow machine an outage lasts
 /// long, and so does the wait for its next probe.
 const MANY_INVOICES_TIME_MAX: Duration = Duration::from_secs(280);
+/// On a busy machine, the full month takes five minutes.
+const MONTH_TIME_MAX: Duration = Duration::from_secs(600);
 /// Each read of the ledger costs all three nodes CPU time.
 const POLL_EVERY: Duration = Duration::from_millis(200);
 const CALL_AGAIN_AFTER: Duration = Duration::from_secs(1);
@@ -113,9 +115,8 @@ impl CaseRun<'_> {
     async fn all_steps(&mut self) -> Result<()> {
         for (number, step) in (1..).zip(self.case.steps) {
             let time_max = match step {
-                Step::BurstIsPaid(_) | Step::RunIsPaid(_) | Step::Month(_) => {
-                    MANY_INVOICES_TIME_MAX
-                }
+                Step::BurstIsPaid(_) | Step::RunIsPaid(_) => MANY_INVOICES_TIME_MAX,
+                Step::Month(_) => MONTH_TIME_MAX,
                 _ => STEP_TIME_MAX,
             };
             let result = match timeout(time_max, self.step(*step)).await {

@@ -14,7 +14,7 @@ use super::provider::{Customer, Provider};
 
 const POLL_EVERY: Duration = Duration::from_millis(200);
 /// Ends the wait before the step's time limit does, so that the error names the invoice.
-const SETTLE_TIME_MAX: Duration = Duration::from_secs(200);
+const SETTLE_TIME_MAX: Duration = Duration::from_secs(400);
 const READS_AT_ONCE: usize = 16;
 /// A request needs one call of the handler, and its look-up or its check another. The third is for
 /// calls that a pause or a fail-over makes useless. A loop that polls would need many more.
