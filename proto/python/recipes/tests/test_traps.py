@@ -83,7 +83,7 @@ def test_a_running_checkout_that_fails_frees_the_invoice(
 
 
 @stripe
-def test_the_daily_job_frees_an_invoice_whose_checkout_has_failed(shop: Shop, common: Any) -> None:
+def test_a_call_frees_an_invoice_whose_checkout_has_failed(shop: Shop, common: Any) -> None:
     shop.mock.method_type = "ideal"
     payment = shop.check_out("running")
     shop.deliver()
