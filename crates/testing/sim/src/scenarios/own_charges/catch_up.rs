@@ -7,14 +7,14 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use billing_client::{ChargeError, Client, Failure, OwnEntry, PaymentNews, Rejection};
+use billing_client::{Client, Failure, OwnEntry, PaymentNews, Rejection};
 
 use super::books::{Payment, Status};
 use super::company::Company;
 use super::debt::{Debt, FEE};
 use super::events::Event;
 use super::judge::{Verdict, read_verdicts};
-use super::setup::{CURRENCY, date_of, failure, news_of, not_sent};
+use super::setup::{CURRENCY, date_of, failure, news_of};
 use crate::scenarios::steps::insist;
 use crate::world::World;
 
@@ -43,13 +43,8 @@ pub fn state_invoices(
 /// The manual's function `state`.
 async fn state(client: &Client, company: &Company, debt: &Debt) -> Result<(), Failure> {
     let has_fee = company.has_fee(debt);
-    let charge = company.charge_of(debt, &debt.setups[0], has_fee);
-    let send = async |_| Ok(not_sent("a restore"));
-    // No other error can occur without a permission, and the properties report a permission.
-    if let Err(ChargeError::NotBegun(failure)) = client.charge_once(&charge, "restore", send).await
-    {
-        return Err(failure);
-    }
+    let submission = debt.submission(&debt.setups[0], has_fee);
+    client.submit_own_invoice(submission).await?;
     if has_fee {
         company.note_told(debt);
     }

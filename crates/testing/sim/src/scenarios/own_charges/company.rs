@@ -140,12 +140,17 @@ impl Company {
         self.state.lock().debts[known..].to_vec()
     }
 
+    pub fn debt(&self, id: &str) -> Option<Debt> {
+        let state = self.state.lock();
+        state.debts.iter().find(|debt| debt.id == id).cloned()
+    }
+
     /// All invoices so far, the oldest first.
     pub fn debts(&self) -> Vec<Debt> {
         self.debts_after(0)
     }
 
-    /// Lets the instances look at the invoice again, even if they know it as paid.
+    /// Lets the instances' jobs look at the invoice again, even if they know it as paid.
     pub fn note_change(&self, invoice: &str) {
         let mut state = self.state.lock();
         *state.changes.entry(invoice.to_owned()).or_default() += 1;
@@ -169,13 +174,17 @@ impl Company {
     /// What an instance with this setup passes to the client. `has_fee`: it has read the invoice
     /// with its fee.
     pub fn charge_of(&self, debt: &Debt, setup: &Setup, has_fee: bool) -> OwnCharge {
-        match debt.change {
-            None => setup.charge(&debt.id, debt.amount),
-            Some(_) if has_fee => setup
-                .charge(&debt.id, debt.amount + FEE)
-                .version(2)
-                .amount_minor(self.owed_with_fee(debt, self.record.now()).cast_signed()),
-            Some(_) => setup.charge(&debt.id, debt.amount).version(1),
+        let total = debt.total(has_fee);
+        let mut charge = setup.charge(&debt.id, total);
+        if let Some(version) = debt.version(has_fee) {
+            charge = charge.version(version);
+        }
+        if debt.states_limit {
+            charge.at_most_minor(total.cast_signed())
+        } else if has_fee {
+            charge.amount_minor(self.owed_with_fee(debt, self.record.now()).cast_signed())
+        } else {
+            charge
         }
     }
 

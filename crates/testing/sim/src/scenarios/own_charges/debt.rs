@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use billing_client::OwnSubmission;
+
 use super::books::Keys;
 use super::setup::{IN_FLIGHT_MIN, PROVIDER, Search, Setup, UNSEARCHED_PROVIDER};
 use super::stage::PLAIN;
@@ -43,6 +45,15 @@ pub enum Answerer {
     Operator,
 }
 
+/// How each instance calls for an invoice by itself, beside `run`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Job {
+    /// It waits as `call_again_in` says.
+    FollowsAdvice,
+    /// It calls every few seconds.
+    Polls,
+}
+
 /// What the provider's webhooks are like.
 #[derive(Clone, Copy, Debug)]
 pub struct Webhooks {
@@ -81,10 +92,10 @@ pub struct Debt {
     pub has_retrying_library: bool,
     /// The application learns the id of a payment that succeeds or fails at once.
     pub learns_ids: bool,
-    /// The instances wait as `call_again_in` says. Otherwise they call every few seconds.
-    pub follows_advice: bool,
-    /// The instances call once more for a paid invoice, so that its payment is checked.
-    pub calls_for_check: bool,
+    /// None: once the faults are over, only `run` makes the instances call.
+    pub job: Option<Job>,
+    /// The instances pass their total as `at_most_minor`, and so need not know a clerk's credit note.
+    pub states_limit: bool,
     pub keys: Keys,
     /// How far the provider's search lags.
     pub lag: Duration,
@@ -142,6 +153,15 @@ impl Debt {
         // A debit needs a webhook or a look-up under its own id.
         let needs_webhooks = (early_payment.is_some() && !finds_early_payment)
             || (method == Method::Debit && !all_look_up);
+        // The queue cannot know which instance has the look-up that an attempt needs.
+        let needs_job = setups.iter().any(|setup| *setup != setups[0]);
+        let job = (needs_job || random.below(3) == 0)
+            .then(|| random.one_of(&[Job::FollowsAdvice, Job::Polls, Job::Polls]));
+        // The queue hands out no invoice that only a person can help.
+        let answerer = match job {
+            Some(_) => random.one_of(&[Answerer::Application, Answerer::Operator]),
+            None => Answerer::Operator,
+        };
         Debt {
             // With a fixed width, no key is a part of another one.
             id: format!("inv-{number:03}"),
@@ -153,8 +173,8 @@ impl Debt {
             // A caller that needs a new key must be able to look the old one up.
             has_retrying_library: all_look_up && all_have_keys && !has_fee && random.below(3) > 0,
             learns_ids: random.below(5) > 0,
-            follows_advice: random.below(3) == 0,
-            calls_for_check: random.below(2) == 0,
+            job,
+            states_limit: random.below(2) == 0,
             keys: Keys {
                 kept_for: KEY_RETENTION,
                 store_declines: random.below(2) == 0,
@@ -170,7 +190,7 @@ impl Debt {
                 halves_with_reference: random.below(3),
                 delay_ms_max: random.one_of(&[300, 4_000, 12_000]),
             },
-            answerer: random.one_of(&[Answerer::Application, Answerer::Operator]),
+            answerer,
             is_answered_during_faults: random.below(2) == 0,
         }
     }
@@ -189,8 +209,31 @@ impl Debt {
             early_payment: None,
             setups: [setup; 3],
             has_retrying_library: false,
+            job: Some(Job::Polls),
             lag: Duration::ZERO,
             ..Debt::draw(number, random, true)
+        }
+    }
+
+    pub fn total(&self, has_fee: bool) -> u64 {
+        if has_fee {
+            self.amount + FEE
+        } else {
+            self.amount
+        }
+    }
+
+    /// None: the application states no version, because it never changes this invoice.
+    pub fn version(&self, has_fee: bool) -> Option<u64> {
+        self.change.map(|_| if has_fee { 2 } else { 1 })
+    }
+
+    /// What an instance with this setup submits. `has_fee`: it has read the invoice with its fee.
+    pub fn submission(&self, setup: &Setup, has_fee: bool) -> OwnSubmission {
+        let submission = setup.submission(&self.id, self.total(has_fee));
+        match self.version(has_fee) {
+            Some(version) => submission.version(version),
+            None => submission,
         }
     }
 

@@ -29,6 +29,9 @@ events! {
         PermissionFromRepeatedBegin,
         PermissionUnderAcquiredLease,
         PermissionGivenBack,
+        PermissionWithoutJob,
+        PermissionWithLimit,
+        SubmittedAgain,
         ContinuedWithKey,
         SentAfterWindow,
         LateReport,
@@ -193,9 +196,17 @@ impl Events {
 }
 
 /// Whether the record says that a check has missed its payment.
-pub fn is_miss(seen: &SeenRecord) -> bool {
-    matches!(
-        &seen.record.what,
-        AuditEvent::Postponed { reason } if reason.as_str().contains("has missed the payment")
-    )
+fn is_miss(seen: &SeenRecord) -> bool {
+    missed_attempt(seen).is_some()
+}
+
+/// Returns the number of the attempt whose payment a check has missed, if the record says so.
+pub fn missed_attempt(seen: &SeenRecord) -> Option<u32> {
+    let AuditEvent::Postponed { reason } = &seen.record.what else {
+        return None;
+    };
+    let (_, number) = reason
+        .as_str()
+        .split_once("has missed the payment of attempt ")?;
+    number.parse().ok()
 }

@@ -1,7 +1,9 @@
-//! One instance of the application. It calls the client's block for every invoice until that is
-//! paid, passes webhooks on, and leaves every decision to the ledger. During the faults, its charge
-//! function also fails, panics, stalls, is cancelled or killed, and leaves its request to a task. Its
-//! look-up then fails or is slow.
+//! One instance of the application. It submits every invoice, calls the client's block for each id
+//! that `run` hands it, passes webhooks on, and leaves every decision to the ledger. Its webhook
+//! handler and the jobs of some invoices call the block too, so that callers race.
+//!
+//! During the faults, its charge function also fails, panics, stalls, is cancelled or killed, and
+//! leaves its request to a task. Its look-up then fails or is slow.
 
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::rc::Rc;
@@ -12,20 +14,22 @@ use std::time::Duration;
 use billing_client::v1::{ChargeReason, ChargeState};
 use billing_client::{
     AcquireOptions, ChargeOutcome, ChargeResult, Client, Failure, LeaseGuard, LookUp,
-    LookUpOutcome, Permission,
+    LookUpOutcome, Permission, RunOptions,
 };
 use billing_env::{Clock, Env, within};
 use futures::FutureExt;
+use futures::future::try_join_all;
 
 use super::answers;
 use super::books::Request;
 use super::company::{Company, Mishap, Phase, RunningFunction};
-use super::debt::{Change, Debt};
+use super::debt::{Change, Debt, Job};
 use super::events::Event;
 use super::lost_replies::LossyNet;
 use super::provider::Delivery;
 use super::setup::{
-    Fallible, Search, Setup, TTL, failure, named_outcome_of, no_answer, not_sent, outcome_of,
+    Fallible, PROVIDER, Search, Setup, TTL, UNSEARCHED_PROVIDER, failure, named_outcome_of,
+    no_answer, not_sent, outcome_of,
 };
 use crate::machines::{DRIFT_DECLARED, Machine, endpoints};
 
@@ -35,6 +39,7 @@ const STALL_WITH_KEYS_MAX: Duration = Duration::from_secs(4);
 /// Long enough for a person to say "not charged" meanwhile.
 const CUT_OFF_FOR: Duration = Duration::from_secs(16);
 const SCAN_EVERY: Duration = Duration::from_millis(100);
+const SUBMISSION_CHECKED_EVERY: Duration = Duration::from_millis(500);
 /// The chance of each of the faults that an instance brings on itself.
 const FAULT_ONE_IN: u64 = 16;
 /// The chance that a call of the block gets a time limit which it seldom keeps.
@@ -63,7 +68,7 @@ impl Instance {
         }
     }
 
-    /// Runs one process, with a task for each invoice. It remembers nothing of earlier processes.
+    /// Runs one process, and fails if a `run` does. It remembers nothing of earlier processes.
     pub async fn run(self: Arc<Instance>) -> turmoil::Result {
         while self.company.is_stopped() {
             self.machine.clock.sleep(SCAN_EVERY).await;
@@ -82,31 +87,26 @@ impl Instance {
         let process = Rc::new(Process {
             holder: format!("{}/{number}", self.machine.name),
             machine: self.machine.clone(),
+            position: self.position,
             company: self.company.clone(),
             client,
             net,
         });
-        let mut known = 0;
-        loop {
-            for debt in self.company.debts_after(known) {
-                let setup = debt.setups[self.position];
-                if let Some(Change::Cancellation(after)) = debt.change {
-                    tokio::task::spawn_local(process.clone().cancel(debt.clone(), after));
-                }
-                tokio::task::spawn_local(process.clone().collect(debt, setup));
-                known += 1;
-            }
-            for delivery in self.company.provider.deliver() {
-                tokio::task::spawn_local(process.clone().handle_webhook(delivery));
-            }
-            self.machine.clock.sleep(SCAN_EVERY).await;
-        }
+        tokio::task::spawn_local(process.clone().start_tasks());
+        let runs = ["", PROVIDER, UNSEARCHED_PROVIDER].map(|provider| {
+            let options = RunOptions::default().provider(provider);
+            process.client.run(|id| process.handle_due(id), options)
+        });
+        try_join_all(runs).await?;
+        Err("run has returned without a stop".into())
     }
 }
 
 struct Process {
     holder: String,
     machine: Machine,
+    /// Which of an invoice's setups is this instance's.
+    position: usize,
     company: Arc<Company>,
     client: Client,
     net: LossyNet,
@@ -123,6 +123,67 @@ struct Call<'a> {
 }
 
 impl Process {
+    /// Starts the tasks of each new invoice and each webhook.
+    async fn start_tasks(self: Rc<Process>) {
+        let mut known = 0;
+        loop {
+            for debt in self.company.debts_after(known) {
+                if let Some(Change::Cancellation(after)) = debt.change {
+                    tokio::task::spawn_local(self.clone().cancel(debt.clone(), after));
+                }
+                if let Some(job) = debt.job {
+                    tokio::task::spawn_local(self.clone().run_job(debt.clone(), job));
+                }
+                tokio::task::spawn_local(self.clone().keep_submitted(debt));
+                known += 1;
+            }
+            for delivery in self.company.provider.deliver() {
+                tokio::task::spawn_local(self.clone().handle_webhook(delivery));
+            }
+            self.machine.clock.sleep(SCAN_EVERY).await;
+        }
+    }
+
+    /// Submits the invoice, and later its fee. It also repeats that as a daily job does, but only
+    /// during the faults, so that no repeat can hide an invoice which the queue has lost.
+    async fn keep_submitted(self: Rc<Process>, debt: Debt) {
+        let Machine { clock, random, .. } = &self.machine;
+        self.wait_for_early_payment(&debt).await;
+        loop {
+            clock.sleep(random.between_ms(0, 600)).await;
+            let has_fee = self.reads_fee(&debt);
+            let submission = debt.submission(&debt.setups[self.position], has_fee);
+            match self.client.submit_own_invoice(submission).await {
+                Ok(invoice) => self.note_fee(&debt, has_fee, &invoice.state.unwrap_or_default()),
+                Err(failure) => {
+                    let id = &debt.id;
+                    self.company
+                        .note(format_args!("a submission of {id} fails: {failure}"));
+                    continue;
+                }
+            }
+            let again_at = clock.boottime() + random.between_ms(8_000, 30_000);
+            while self.company.has_fee(&debt) == has_fee {
+                if self.company.phase() == Phase::Faults && clock.boottime() >= again_at {
+                    self.count(Event::SubmittedAgain, &debt);
+                    break;
+                }
+                clock.sleep(SUBMISSION_CHECKED_EVERY).await;
+            }
+        }
+    }
+
+    /// The handler of `run`.
+    async fn handle_due(&self, id: String) -> Fallible<()> {
+        self.company
+            .note(format_args!("{} hears that {id} is due", self.holder));
+        let debt = self.company.debt(&id).ok_or("no such invoice")?;
+        self.wait_for_early_payment(&debt).await;
+        let result = self.collect(&debt, self.reads_fee(&debt)).await;
+        result.ok_or("the call has failed")?;
+        Ok(())
+    }
+
     async fn handle_webhook(self: Rc<Process>, delivery: Delivery) {
         let invoice = &delivery.invoice;
         match self.client.report_payment(delivery.news.clone()).await {
@@ -133,6 +194,10 @@ impl Process {
                 self.company.provider.acknowledge(&delivery);
                 if reason != ChargeReason::Paid {
                     self.company.note_change(invoice);
+                }
+                if let Some(debt) = self.company.debt(invoice).filter(|_| self.happens(3)) {
+                    self.wait_for_early_payment(&debt).await;
+                    self.collect(&debt, self.reads_fee(&debt)).await;
                 }
             }
             Err(failure) => {
@@ -166,13 +231,9 @@ impl Process {
         }
     }
 
-    /// Notes what the ledger has made of a call's version.
-    fn note_version(&self, call: &Call<'_>, state: &ChargeState) {
-        let debt = call.debt;
-        if state.reason() == ChargeReason::Outdated {
-            self.count(Event::OutdatedCallRefused, debt);
-        }
-        if !call.has_fee || self.company.told_at(debt).is_some() {
+    /// Notes what the ledger has made of a call or a submission that may have the fee.
+    fn note_fee(&self, debt: &Debt, has_fee: bool, state: &ChargeState) {
+        if !has_fee || self.company.told_at(debt).is_some() {
             return;
         }
         self.company.note_told(debt);
@@ -190,29 +251,20 @@ impl Process {
         }
     }
 
-    async fn collect(self: Rc<Process>, debt: Debt, setup: Setup) {
+    /// Calls for the invoice again and again, whatever the queue says.
+    async fn run_job(self: Rc<Process>, debt: Debt, job: Job) {
         let clock = &self.machine.clock;
-        while debt.early_payment.is_some() && !self.shows_early_payment(&debt) {
-            clock.sleep(SCAN_EVERY).await;
-        }
-        let mut wants_check = debt.calls_for_check && setup.look_up.is_some();
+        self.wait_for_early_payment(&debt).await;
         let mut pause = self.machine.random.between_ms(0, 300);
         loop {
             clock.sleep(pause).await;
             pause = self.machine.random.between_ms(500, 2_000);
             let changes = self.company.changes(&debt);
-            let call = Call {
-                debt: &debt,
-                setup,
-                has_fee: self.company.has_fee(&debt) && !self.happens(OLD_DATA_ONE_IN),
-                asked_at: self.machine.record.now(),
-            };
-            let Some(result) = self.call_block(&call).await else {
+            let has_fee = self.reads_fee(&debt);
+            let Some(result) = self.collect(&debt, has_fee).await else {
                 continue;
             };
-            self.note_version(&call, &result.state);
-            self.react(&debt, &result.state).await;
-            if !debt.follows_advice && !result.is_paid() {
+            if job == Job::Polls && !result.is_paid() {
                 pause *= match result.state.reason() {
                     ChargeReason::OutcomeUnknown | ChargeReason::Pending => 2,
                     ChargeReason::NeedsPerson | ChargeReason::Cancelled => 5,
@@ -222,17 +274,43 @@ impl Process {
             }
             let changed = async {
                 while self.company.changes(&debt) == changes
-                    && self.company.has_fee(&debt) == call.has_fee
+                    && self.company.has_fee(&debt) == has_fee
                 {
                     clock.sleep(pause).await;
                 }
             };
-            let check_in =
-                (result.is_paid() && std::mem::take(&mut wants_check)).then_some(setup.in_flight);
-            match result.call_again_in().or(check_in) {
+            match result.call_again_in() {
                 Some(wait) => within(clock, wait, changed).await.unwrap_or_default(),
                 None => changed.await,
             }
+        }
+    }
+
+    /// Calls the block once, and acts on its result. None: the call has failed.
+    async fn collect(&self, debt: &Debt, has_fee: bool) -> Option<ChargeResult> {
+        let call = Call {
+            debt,
+            setup: debt.setups[self.position],
+            has_fee,
+            asked_at: self.machine.record.now(),
+        };
+        let result = self.call_block(&call).await?;
+        if result.state.reason() == ChargeReason::Outdated {
+            self.count(Event::OutdatedCallRefused, debt);
+        }
+        self.note_fee(debt, has_fee, &result.state);
+        self.react(debt, &result.state).await;
+        Some(result)
+    }
+
+    /// Whether a read of the invoice shows its fee.
+    fn reads_fee(&self, debt: &Debt) -> bool {
+        self.company.has_fee(debt) && !self.happens(OLD_DATA_ONE_IN)
+    }
+
+    async fn wait_for_early_payment(&self, debt: &Debt) {
+        while debt.early_payment.is_some() && !self.shows_early_payment(debt) {
+            self.machine.clock.sleep(SCAN_EVERY).await;
         }
     }
 
@@ -374,6 +452,12 @@ impl Process {
             .enter_function(debt, &call.setup, permission, call.asked_at);
         let holder = &self.holder;
         self.company.note(format_args!("{holder} may send {key}"));
+        if debt.job.is_none() {
+            self.count(Event::PermissionWithoutJob, debt);
+        }
+        if debt.states_limit {
+            self.count(Event::PermissionWithLimit, debt);
+        }
         if permission.is_continued() {
             self.count(Event::ContinuedWithKey, debt);
         } else if self.net.has_lost(key) {

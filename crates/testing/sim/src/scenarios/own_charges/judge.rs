@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use anyhow::Result;
 use billing_client::v1::{self, CollectionCase, InvoiceStatus};
-use billing_core::AuditEvent;
 use billing_core::limits::STALLED_AFTER_MS;
+use billing_core::{AuditEvent, IdempotencyKey};
 
 use super::answers::{is_of, list};
-use super::books::{Books, Status};
+use super::books::{Books, Payment, Status};
 use super::company::{Company, FunctionCall};
 use super::debt::{Change, Debt, FEE};
-use super::events::{Event, is_miss};
+use super::events::{Event, missed_attempt};
 use super::questions::names;
 use super::setup::{SEND_WINDOW, Search, Setup, UNSEARCHED_PROVIDER};
 use crate::properties::broken;
@@ -21,8 +21,9 @@ use crate::replay::SeenRecord;
 use crate::scenarios::steps::insist;
 use crate::world::World;
 
-/// Enough for a key's life, the time in flight, and all retries of a declined card.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// Enough for a key's life, the time in flight, and all retries of a declined card. Before those, the
+/// queue may let an id wait for about as long as the faults have lasted, because its waits double.
+const PATIENCE: Duration = Duration::from_secs(180);
 const READ_EVERY: Duration = Duration::from_secs(1);
 
 /// What the ledger says about one invoice.
@@ -171,12 +172,16 @@ fn lacks_believed_look_up(
     let setups = holder.map_or(debt.setups.to_vec(), |call| vec![call.setup]);
     setups
         .iter()
-        .any(|holder| believed_searches(debt, holder).is_empty())
+        .any(|holder| believed_searches(world, company, debt, holder).is_empty())
 }
 
 /// Returns the look-ups whose "no payment" counts for an attempt of `holder`: they name its provider,
-/// and search for what it sends. A blind look-up has no proof.
-fn believed_searches(debt: &Debt, holder: &Setup) -> Vec<Search> {
+/// and search for what it sends. A blind look-up has no proof, and a miss withdraws its provider's.
+fn believed_searches(world: &World, company: &Company, debt: &Debt, holder: &Setup) -> Vec<Search> {
+    let is_of_provider = |setup: &Setup| setup.provider == holder.provider;
+    if misses(world, company).any(|(missed, _)| missed.setups.iter().any(is_of_provider)) {
+        return Vec::new();
+    }
     debt.setups
         .iter()
         .filter(|setup| {
@@ -187,20 +192,40 @@ fn believed_searches(debt: &Debt, holder: &Setup) -> Vec<Search> {
         .collect()
 }
 
-/// The property `miss_is_true`: only a blind look-up misses a payment. A false miss would send all
-/// lost requests of its provider to a person.
+/// Returns each invoice whose payment a check has missed, with the number of that attempt.
+fn misses(world: &World, company: &Company) -> impl Iterator<Item = (Debt, u32)> {
+    world.records().iter().filter_map(|seen| {
+        let number = missed_attempt(seen)?;
+        let debt = company.debt(seen.record.invoice.as_ref()?.as_str())?;
+        Some((debt, number))
+    })
+}
+
+/// The property `miss_is_true`: a look-up misses only a payment that it cannot show. A false miss
+/// would send all lost requests of its provider to a person.
 fn check_misses_are_true(world: &World, company: &Company) -> Result<()> {
-    for debt in company.debts() {
-        let mut records = world.records().iter();
-        if debt.setups[0].provider != Some(UNSEARCHED_PROVIDER)
-            && records.any(|seen| seen.is_of(&debt.id) && is_miss(seen))
-        {
-            let books = company.provider.books(&debt);
+    for (debt, number) in misses(world, company) {
+        let books = company.provider.books(&debt);
+        let is_of_attempt = |payment: &&Payment| {
+            IdempotencyKey::parse(&payment.request.key).is_ok_and(|key| key.number.get() == number)
+        };
+        let mut payments = books.payments().iter().filter(is_of_attempt);
+        let is_blind = debt.setups[0].provider == Some(UNSEARCHED_PROVIDER);
+        if !is_blind && !payments.any(|payment| passes_for_decline(&debt, payment)) {
             let what = format!("a check has missed one of {:?}", books.payments());
             return Err(broken("miss_is_true", Some(&debt.id), what));
         }
     }
     Ok(())
+}
+
+/// Whether a search shows this payment just as it shows a decline: as failed, and under an id that
+/// the ledger was not told. A search by invoice does so after a return.
+fn passes_for_decline(debt: &Debt, payment: &Payment) -> bool {
+    let mut look_ups = debt.setups.iter().map(|setup| setup.look_up);
+    payment.has_been(Status::Returned)
+        && look_ups.any(|search| search == Some(Search::ByInvoice))
+        && (!debt.learns_ids || debt.webhooks.use_second_id)
 }
 
 /// A part of `paid_or_listed`: the customer lacks the money of a failed refund, which needs a person.
@@ -265,7 +290,7 @@ fn settles_by_itself(world: &World, company: &Company, debt: &Debt, key: &str) -
             let is_reported = call.reported_at.is_some_and(|at| !forgotten.heard_at(at));
             call.token == token
                 && is_reported
-                && believed_searches(debt, &call.setup)
+                && believed_searches(world, company, debt, &call.setup)
                     .into_iter()
                     .any(sees_attempt)
         })

@@ -1,7 +1,7 @@
-//! Three instances of an application take the same invoices, and charge them with the client's
-//! `charge_once`, with or without a look-up. Their provider has cards, debits, returns, reversals
-//! and webhooks. Beside them, three callers compete for plain leases, and no two may ever use one at
-//! once. The seed draws the cluster, the settings of each invoice, and the faults.
+//! Three instances of an application submit the same invoices, get them from the client's `run`, and
+//! charge them with `charge_once`, with or without a look-up. Their provider has cards, debits,
+//! returns, reversals and webhooks. Beside them, three callers compete for plain leases, and no two
+//! may ever use one at once. The seed draws the cluster, the settings of each invoice, and the faults.
 //!
 //! After the faults, each invoice must have its money or be listed for a person. Then true answers
 //! must finish that list. The provider's books judge both.

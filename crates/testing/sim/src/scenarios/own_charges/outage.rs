@@ -1,6 +1,6 @@
-//! The provider has an outage while three instances charge 1,000 invoices. It may leave unknown
-//! only the running charges, about ten more, and one for each probe. The run must then end without
-//! a person, and the provider's books must show one payment for each invoice.
+//! The provider has an outage while three instances collect 1,000 invoices with `run`. It may leave
+//! unknown only the running charges, twenty more, and one for each probe. The run must then end
+//! without a person, and the provider's books must show one payment for each invoice.
 //!
 //! In the variant, the leader is killed during the outage.
 
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use billing_client::{ChargeOutcome, Client, Permission};
+use billing_client::{ChargeOutcome, Client, Permission, RunOptions};
 use billing_env::Clock;
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use super::INSTANCES;
 use super::books::{Books, Request, Status};
 use super::setup::{
-    Fallible, IN_FLIGHT_MIN, PROVIDER, RETRY_IN, SEND_WINDOW, Search, Setup, no_answer, outcome_of,
+    Fallible, IN_FLIGHT_MIN, PROVIDER, SEND_WINDOW, Search, Setup, no_answer, outcome_of,
 };
 use super::stage::{AMOUNT, KEYS, PLAIN};
 use crate::machines::{DRIFT_DECLARED, Machine, endpoints};
@@ -28,10 +28,13 @@ use crate::record::RunRecord;
 use crate::world::{World, WorldSettings};
 
 const INVOICES: usize = 1_000;
-const CALLS_PER_INSTANCE: usize = 4;
-const RUNNING_MAX: usize = INSTANCES.len() * CALLS_PER_INSTANCE;
-/// The ten that begin the outage. The report of an earlier payment can restart that count.
-const ABOUT_TEN: usize = 15;
+const HANDLERS_PER_INSTANCE: usize = 4;
+/// Each instance also has one job.
+const RUNNING_MAX: usize = INSTANCES.len() * (HANDLERS_PER_INSTANCE + 1);
+/// The unknown outcomes that begin the outage: a fifth of the newest 100.
+const UNKNOWN_BEFORE_PAUSE_MAX: usize = 20;
+/// Stands for the day between two submissions of the open invoices.
+const SUBMIT_EVERY: Duration = Duration::from_secs(15);
 /// The wait after the first probe. It doubles with each further one.
 const PROBE_WAIT_MIN: Duration = Duration::from_secs(2);
 /// From the end of the outage to the end of the run.
@@ -106,7 +109,7 @@ fn end_outage(world: &mut World, provider: &Mutex<OutageProvider>, leaders: usiz
     let lasted = world.record.now() - down_since.unwrap_or_default();
     // Each answer to a running charge makes one more probe due.
     let probes = probes_within(lasted) + provider.lock().late_answers;
-    let allowed = leaders * (RUNNING_MAX + ABOUT_TEN + probes);
+    let allowed = leaders * (RUNNING_MAX + UNKNOWN_BEFORE_PAUSE_MAX + probes);
     let unanswered = provider.lock().unanswered.len();
     let what = format!("an outage of {lasted:?} has left {unanswered} outcomes unknown");
     world.note(format_args!("{what}, of at most {allowed}"));
@@ -115,8 +118,8 @@ fn end_outage(world: &mut World, provider: &Mutex<OutageProvider>, leaders: usiz
     }
     ensure!(unanswered >= 10, "{what}, so it has tested nothing");
 
-    let ended = world.wait_until_within(RUN_ENDS_WITHIN, "the instances finish", |_| {
-        provider.lock().finished_instances == INSTANCES.len()
+    let ended = world.wait_until_within(RUN_ENDS_WITHIN, "all invoices are paid", |_| {
+        provider.lock().stored_as_paid.len() == INVOICES
     });
     ended.map_err(|error| broken("run_goes_on", None, error.to_string()))?;
     for (invoice, books) in &provider.lock().books {
@@ -149,7 +152,8 @@ struct OutageProvider {
     late_answers: usize,
     /// The keys of the requests that have got no answer.
     unanswered: BTreeSet<String>,
-    finished_instances: usize,
+    /// The application's database, which its instances share.
+    stored_as_paid: BTreeSet<String>,
 }
 
 impl OutageProvider {
@@ -165,7 +169,7 @@ impl OutageProvider {
             drains: world.random.below(2) == 0,
             late_answers: 0,
             unanswered: BTreeSet::new(),
-            finished_instances: 0,
+            stored_as_paid: BTreeSet::new(),
         }
     }
 
@@ -209,36 +213,61 @@ struct Instance {
 }
 
 impl Instance {
-    /// Calls for all its open invoices, waits for the shortest advice, and does that again. Two
-    /// instances have each invoice.
+    /// Collects what `run` hands it, and fails if that does.
     async fn run(self: Arc<Instance>) -> turmoil::Result {
         let client = Client::builder()
             .endpoints(endpoints(self.nodes))
             .env(self.machine.env())
             .drift(DRIFT_DECLARED)
             .build()?;
-        let mut open: Vec<String> = (0..INVOICES)
-            .filter(|number| number % INSTANCES.len() != self.position)
-            .map(invoice_id)
-            .collect();
-        while !open.is_empty() {
-            let waits: Vec<(String, Duration)> = stream::iter(open)
-                .map(|invoice| self.call(&client, invoice))
-                .buffer_unordered(CALLS_PER_INSTANCE)
-                .filter_map(std::future::ready)
-                .collect()
-                .await;
-            let shortest = waits.iter().map(|(_, wait)| *wait).min();
-            self.machine.clock.sleep(shortest.unwrap_or_default()).await;
-            open = waits.into_iter().map(|(invoice, _)| invoice).collect();
+        let options = RunOptions::default()
+            .provider(PROVIDER)
+            .max_handlers(HANDLERS_PER_INSTANCE);
+        tokio::select! {
+            biased;
+            ended = client.run(|invoice| self.collect(&client, invoice), options) => ended?,
+            _ = futures::future::join(self.submit_daily(&client), self.run_job(&client)) => {}
         }
-        self.provider.lock().finished_instances += 1;
-        std::future::pending().await
+        Err("run has returned without a stop".into())
     }
 
-    /// Calls the block once. Returns the invoice with its wait, unless it is paid.
-    async fn call(&self, client: &Client, invoice: String) -> Option<(String, Duration)> {
-        let charge = SETUP.charge(&invoice, AMOUNT);
+    /// Returns this instance's share of the open invoices.
+    fn open_invoices(&self) -> Vec<String> {
+        let provider = self.provider.lock();
+        (self.position..INVOICES)
+            .step_by(INSTANCES.len())
+            .map(invoice_id)
+            .filter(|invoice| !provider.stored_as_paid.contains(invoice))
+            .collect()
+    }
+
+    /// Submits its open invoices again and again. The next round makes up for a failure.
+    async fn submit_daily(&self, client: &Client) {
+        loop {
+            let submit = async |invoice: String| {
+                let submission = SETUP.submission(&invoice, AMOUNT);
+                drop(client.submit_own_invoice(submission).await);
+            };
+            stream::iter(self.open_invoices())
+                .for_each_concurrent(HANDLERS_PER_INSTANCE, &submit)
+                .await;
+            self.machine.clock.sleep(SUBMIT_EVERY).await;
+        }
+    }
+
+    /// Calls once for each of its invoices, whatever the queue says. So only the ledger can keep this
+    /// job from the provider, and only the queue brings back an invoice that it was refused.
+    async fn run_job(&self, client: &Client) {
+        for invoice in self.open_invoices().into_iter().rev() {
+            drop(self.collect(client, invoice).await);
+        }
+    }
+
+    /// Calls the block once, and stores its result.
+    async fn collect(&self, client: &Client, invoice: String) -> Fallible<()> {
+        let charge = SETUP
+            .charge(&invoice, AMOUNT)
+            .at_most_minor(AMOUNT.cast_signed());
         let send = |permission| self.send(&invoice, permission);
         // The search works during the outage, and must not end it.
         let look_up = async |asked| {
@@ -247,11 +276,10 @@ impl Instance {
         };
         let holder = &self.machine.name;
         let block = client.charge_once_with_look_up(&charge, holder, send, look_up);
-        let wait = match block.await {
-            Ok(result) => result.call_again_in()?,
-            Err(_) => RETRY_IN,
-        };
-        Some((invoice, wait))
+        if block.await?.is_paid() {
+            self.provider.lock().stored_as_paid.insert(invoice);
+        }
+        Ok(())
     }
 
     /// The application's charge function. A refusal comes at once, and a payment takes a while.

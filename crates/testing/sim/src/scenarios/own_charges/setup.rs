@@ -4,8 +4,8 @@ use std::error::Error;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use billing_client::{
-    ChargeOutcome, Found, LookUp, LookUpOutcome, OwnCharge, PaymentFailure, PaymentNews,
-    PaymentStatus, Permission,
+    ChargeOutcome, Found, LookUp, LookUpOutcome, OwnCharge, OwnSubmission, PaymentFailure,
+    PaymentNews, PaymentStatus, Permission,
 };
 
 use super::books::{Books, Payment, Request, Status};
@@ -44,7 +44,7 @@ pub enum Search {
 }
 
 /// The settings with which one instance charges one invoice.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Setup {
     pub provider: Option<&'static str>,
     pub look_up: Option<Search>,
@@ -69,6 +69,11 @@ impl Setup {
             charge = charge.provider(provider);
         }
         charge
+    }
+
+    pub fn submission(&self, invoice: &str, amount: u64) -> OwnSubmission {
+        OwnSubmission::new(invoice, amount.cast_signed(), CURRENCY, CUSTOMER)
+            .provider(self.provider.unwrap_or_default())
     }
 
     /// Whether its look-up returns a list.

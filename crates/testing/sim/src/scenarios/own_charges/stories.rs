@@ -23,7 +23,7 @@ use billing_client::v1::own_charge_service_client::OwnChargeServiceClient;
 use billing_client::v1::{self, InvoiceStatus};
 use billing_client::{LookUp, LookUpOutcome, OwnCharge};
 use billing_env::within;
-use futures::future::{LocalBoxFuture, join};
+use futures::future::{LocalBoxFuture, join, try_join_all};
 use tokio::sync::oneshot;
 
 use super::books::Books;
@@ -41,6 +41,8 @@ use crate::world::World;
 
 /// A little more than the send window and the time in flight.
 const FLIGHT_MS: u64 = 6_500;
+/// As many as the rule about outages looks at.
+const ORDINARY_INVOICES: usize = 100;
 
 /// A further holder may follow for three seconds.
 const WITH_KEYS: Setup = Setup {
@@ -116,7 +118,9 @@ pub fn run(world: &mut World) -> Result<()> {
     // The operator's machine must have started.
     world.run_for(Duration::from_millis(5))?;
     endings::play_all(world, look_ups::FIRST)?;
+    pay_ordinary_invoices(world, "early")?;
     play_payment_stories(world)?;
+    pay_ordinary_invoices(world, "late")?;
     let side_by_side = [
         changes::STORIES,
         days::STORIES,
@@ -145,6 +149,21 @@ fn start(
         let played = play(&stage).await;
         (stage.books.into_inner(), played)
     })
+}
+
+/// Pays invoices without any trouble. The stories that follow have so many unknown outcomes that they
+/// would otherwise look like an outage of the provider.
+fn pay_ordinary_invoices(world: &mut World, name: &'static str) -> Result<()> {
+    let nodes = world.settings.nodes;
+    let record = world.record.clone();
+    world.run_as_operator("ordinary invoices are paid", async move |client| {
+        let stages: Vec<Stage> = (0..ORDINARY_INVOICES)
+            .map(|number| format!("{name}-{number:03}"))
+            .map(|id| Stage::new(client.clone(), &id, nodes, record.clone()))
+            .collect();
+        let payments = stages.iter().map(|stage| stage.pay(stage.bill(80)));
+        try_join_all(payments).await.map(drop)
+    })?
 }
 
 /// Plays `STORIES`, and judges them.

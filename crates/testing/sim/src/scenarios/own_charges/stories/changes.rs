@@ -1,10 +1,14 @@
 //! Stories in which the application changes its invoice: fees, waivers, other customers, transfers,
 //! credit notes, cancellations and retries. See docs/internals/own-invoices.md.
 
+use std::time::{Duration, UNIX_EPOCH};
+
 use anyhow::{Result, ensure};
 use billing_client::v1::act_request::Action;
 use billing_client::v1::{self, ChargeReason, InvoiceStatus, PersonReason};
-use billing_client::{AcquireOptions, ChargeOutcome, OwnCharge, OwnEntry};
+use billing_client::{
+    AcquireOptions, ChargeOutcome, DueOptions, OwnCharge, OwnEntry, OwnSubmission,
+};
 
 use super::super::books::Status::{Failed, FailedForGood, Pending, Refunded, Returned, Succeeded};
 use super::super::setup::{CURRENCY, TTL, news_of};
@@ -34,6 +38,9 @@ pub const STORIES: &[StoryWithEnding] = &[
     ending!(a_new_card_follows_a_final_decline, Paid, charged: 80),
     ending!(a_new_card_ends_the_back_off, Paid, charged: 80),
     ending!(a_refund_is_not_owed_again, Paid, charged: 50),
+    ending!(a_submitted_invoice_waits_for_its_due_date, Paid, charged: 80),
+    ending!(a_limit_permits_the_rest, Paid, charged: 50),
+    ending!(an_invoice_of_zero_is_paid_at_once, Paid, charged: 0),
 ];
 
 async fn transfer(stage: &Stage, amount: i64) -> Result<()> {
@@ -49,6 +56,35 @@ async fn credit(stage: &Stage, id: &str, amount: i64) -> Result<()> {
     let client = &stage.client;
     client.record_own_credit_note(&stage.invoice, entry).await?;
     Ok(())
+}
+
+async fn a_submitted_invoice_waits_for_its_due_date(stage: &Stage) -> Result<()> {
+    let client = &stage.client;
+    let id = &stage.invoice;
+    let due_at = UNIX_EPOCH + Duration::from_millis(client.env().clock.wall_ms() + 5_000);
+    let submission = OwnSubmission::new(id, 80, CURRENCY, id).due_at(due_at);
+    client.submit_own_invoice(submission).await?;
+    let options = DueOptions::default().prefix(id);
+    let early = client.due_invoices(&options).await?;
+    ensure!(early.is_empty(), "due too early: {early:?}");
+    stage
+        .is_stopped(stage.bill(80), ChargeReason::NotBefore)
+        .await?;
+    let options = options.wait(Duration::from_secs(20));
+    let due = client.due_invoices(&options).await?;
+    ensure!(due == [id.as_str()], "due: {due:?}");
+    stage.pay(stage.bill(80)).await
+}
+
+async fn a_limit_permits_the_rest(stage: &Stage) -> Result<()> {
+    transfer(stage, 30).await?;
+    let too_low = stage.bill(80).at_most_minor(40);
+    stage.is_stopped(too_low, ChargeReason::OtherAmount).await?;
+    stage.pay(stage.bill(80).at_most_minor(80)).await
+}
+
+async fn an_invoice_of_zero_is_paid_at_once(stage: &Stage) -> Result<()> {
+    stage.is_stopped(stage.bill(0), ChargeReason::Paid).await
 }
 
 async fn a_fee_outdates_the_old_total(stage: &Stage) -> Result<()> {
