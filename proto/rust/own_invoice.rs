@@ -73,11 +73,16 @@ impl TryFrom<v1::RetryOwnInvoiceRequest> for Command {
     type Error = OutOfBounds;
     fn try_from(request: v1::RetryOwnInvoiceRequest) -> Result<Self, OutOfBounds> {
         let id = id(&request.retry_id, "retry_id")?;
-        let change = match request.amount_minor.map(amount_from_wire).transpose()? {
-            Some(amount) => OwnChange::ChargeRise { id, amount },
-            None => OwnChange::Retry { id },
-        };
-        command(&request.invoice_id, change)
+        command(&request.invoice_id, OwnChange::Retry { id })
+    }
+}
+
+impl TryFrom<v1::RetryOwnInvoiceWithAmountRequest> for Command {
+    type Error = OutOfBounds;
+    fn try_from(request: v1::RetryOwnInvoiceWithAmountRequest) -> Result<Self, OutOfBounds> {
+        let id = id(&request.retry_id, "retry_id")?;
+        let amount = amount_from_wire(request.amount_minor)?;
+        command(&request.invoice_id, OwnChange::ChargeRise { id, amount })
     }
 }
 

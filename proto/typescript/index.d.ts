@@ -90,7 +90,7 @@ export interface ChargeRequest {
    * has booked. It may be zero or less. The permission is for what is due, if that is no more.
    * Otherwise the reason is `other_amount`.
    */
-  atMostMinor?: Amount | undefined;
+  atMostMinor?: Amount;
   /** The name that operators see. Default: the client's. */
   holder?: Id | undefined;
   /** Your name for the payment provider that `send` calls. Default: the client's. */

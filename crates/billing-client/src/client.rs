@@ -173,7 +173,7 @@ impl ClientBuilder {
     /// neither their [`Self::deadline`] nor a send window.
     ///
     /// A charge that `send` or a look-up awaits in its own task does not wait. A waiting call fails,
-    /// unsent, if no other one has got its turn for ten minutes.
+    /// unsent, if no other one has got its turn for 10 to 20 minutes.
     #[must_use]
     pub fn max_sends(mut self, max_sends: usize) -> Self {
         self.max_sends = max_sends;

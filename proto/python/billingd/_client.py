@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
+from types import EllipsisType
 from typing import Any, Self
 
 from ._channels import Channels
@@ -159,7 +160,7 @@ class Client:
         customer_id: str,
         send: Callable[[Permission], Outcome | Failed],
         amount_minor: int | None = None,
-        at_most_minor: int | None = None,
+        at_most_minor: int | EllipsisType = ...,
         holder: str | None = None,
         ttl: float | None = None,
         send_window: float | None = None,
@@ -254,7 +255,7 @@ class Client:
         customer_id: str,
         send: Callable[[Permission], Awaitable[Outcome | Failed]],
         amount_minor: int | None = None,
-        at_most_minor: int | None = None,
+        at_most_minor: int | EllipsisType = ...,
         holder: str | None = None,
         ttl: float | None = None,
         send_window: float | None = None,
@@ -529,10 +530,12 @@ class Client:
         amount_minor: makes this amount due on a paid invoice instead, such as a late fee. Raises
             `Refused` unless it is the whole open sum, and only a higher total has caused it.
         """
-        if amount_minor is not None:
-            checked_amount("amount_minor", amount_minor)
-        fields = {"retry_id": required_id("retry_id", retry_id), "amount_minor": amount_minor}
-        return self._invoice_after("RetryOwnInvoice", invoice_id, fields)
+        fields: dict[str, Any] = {"retry_id": required_id("retry_id", retry_id)}
+        if amount_minor is None:
+            return self._invoice_after("RetryOwnInvoice", invoice_id, fields)
+        checked_amount("amount_minor", amount_minor)
+        fields["amount_minor"] = amount_minor
+        return self._invoice_after("RetryOwnInvoiceWithAmount", invoice_id, fields)
 
     async def retry_own_invoice_async(
         self, invoice_id: str, *, retry_id: str, amount_minor: int | None = None
@@ -726,7 +729,7 @@ class Client:
         customer_id: str,
         send: Callable[[Permission], object],
         amount_minor: int | None,
-        at_most_minor: int | None,
+        at_most_minor: int | EllipsisType,
         holder: str | None,
         ttl: float | None,
         send_window: float | None,
@@ -752,7 +755,8 @@ class Client:
             raise TypeError(f"sends_reference must be True or False: {sends_reference!r}")
         if amount_minor is not None:
             checked_amount("amount_minor", amount_minor)
-        if at_most_minor is not None:
+        # A None may be the database's NULL, so it must not stand for the total.
+        if at_most_minor is not ...:
             checked_sum("at_most_minor", at_most_minor)
             if amount_minor is not None:
                 raise ValueError("amount_minor and at_most_minor exclude each other")
@@ -766,7 +770,7 @@ class Client:
             currency=checked_text("currency", currency),
             customer_id=checked_id("customer_id", customer_id),
             amount_minor=amount_minor,
-            at_most_minor=at_most_minor,
+            at_most_minor=None if at_most_minor is ... else at_most_minor,
             holder=checked_holder(holder) or self._holder or default_holder(),
             ttl_ms=_milliseconds("ttl", ttl),
             token=lease.token if lease else 0,

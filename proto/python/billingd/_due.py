@@ -10,6 +10,7 @@ import logging
 import math
 import traceback
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -104,6 +105,9 @@ class Run:
     async def in_tasks(self) -> None:
         tasks: dict[str, asyncio.Task[None]] = {}
         stop = Flag()
+        loop = asyncio.get_running_loop()
+        # The loop's own executor has only a few threads, and a poll would always hold one.
+        poller = ThreadPoolExecutor(1, "billingd run")
 
         def forget(invoice_id: str, _task: object) -> None:
             del tasks[invoice_id]
@@ -115,7 +119,7 @@ class Run:
                     await asyncio.wait(tasks.values(), return_when=asyncio.FIRST_COMPLETED)
                     continue
                 free = self._max_handlers - len(tasks)
-                for invoice_id in await asyncio.to_thread(self._next_ids, free, stop):
+                for invoice_id in await loop.run_in_executor(poller, self._next_ids, free, stop):
                     if invoice_id not in tasks:
                         tasks[invoice_id] = asyncio.create_task(self._handle_async(invoice_id))
                         tasks[invoice_id].add_done_callback(partial(forget, invoice_id))
@@ -125,6 +129,7 @@ class Run:
             raise
         finally:
             stop.set()
+            poller.shutdown(wait=False)
             self._running.is_ending.remove_listener(stop.set)
             # A cancellation of this wait reaches the handlers too.
             await asyncio.gather(*tasks.values(), return_exceptions=True)

@@ -210,6 +210,10 @@ class Amounts(Charging):
             self.assertTrue(self.charge(returning(paid), at_most_minor=4900, **look_up).is_paid)
         self.assertEqual(list(answers), [])
 
+    def test_a_bound_of_none_does_not_stand_for_the_total(self) -> None:
+        self.assertRaisesRegex(TypeError, "at_most_minor", self.charge, at_most_minor=None)
+        self.assertFalse(self.provider.payments)
+
     def test_a_node_that_ignores_at_most_minor_charges_nothing(self) -> None:
         send = Channels.send
 

@@ -65,6 +65,10 @@ function checkCharge(invoiceId, options, defaults) {
     const meaning = "the longest time until the provider's search shows a payment";
     throw new TypeError(`lookUp needs inFlightMs: ${meaning}`);
   }
+  // It may be the database's NULL, or a misspelt column, so it must not stand for the total.
+  if (given.atMostMinor === undefined && Object.hasOwn(Object(options), "atMostMinor")) {
+    throw new TypeError("atMostMinor has no value: pass an integer, or leave the option out");
+  }
   if (given.amountMinor !== undefined && given.atMostMinor !== undefined) {
     throw new TypeError("amountMinor and atMostMinor exclude each other");
   }

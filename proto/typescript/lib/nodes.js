@@ -207,7 +207,7 @@ class Nodes {
       if (denial && !mayBeServed && !options.outlastsDenial) throw refusalOf(route, denial);
       // `run` survives `Unavailable`, and would ask the nodes of another ledger for good.
       const strangers = withKind("foreign").filter(({ status }) => status === 421);
-      if (route === DUE_ROUTE && strangers.length === endpoints.length)
+      if (route === DUE_ROUTE && strangers.length > endpoints.length / 2)
         throw refusalOf(route, reply);
     }
     throw new Unavailable(

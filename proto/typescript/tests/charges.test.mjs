@@ -39,6 +39,8 @@ test("a wrong argument is refused before anything is sent", async () => {
     { totalMinor: -1 },
     { amountMinor: 0 },
     { atMostMinor: 0.5 },
+    { atMostMinor: null },
+    { atMostMinor: undefined },
     { customerId: undefined },
     { version: -1 },
     { inFlight: 3600 },

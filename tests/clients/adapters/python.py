@@ -15,6 +15,7 @@ import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
+from types import EllipsisType
 from typing import Any
 
 import billingd
@@ -103,7 +104,7 @@ def settings() -> dict[str, Any]:
 
 
 def charge(
-    invoice_id: str, total_minor: int, version: int, at_most_minor: int | None = None
+    invoice_id: str, total_minor: int, version: int, at_most_minor: int | EllipsisType = ...
 ) -> billingd.ChargeResult:
     return client.charge_once(
         invoice_id,

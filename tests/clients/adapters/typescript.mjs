@@ -52,7 +52,7 @@ async function chargeOnce(invoiceId, totalMinor, version, atMostMinor) {
     currency: "EUR",
     customerId: "cus_42",
     version: Number(version),
-    atMostMinor: atMostMinor === undefined ? undefined : Number(atMostMinor),
+    ...(atMostMinor === undefined ? {} : { atMostMinor: Number(atMostMinor) }),
     sendsReference: true,
     ttlMs: Number(env.TTL_MS),
     sendWindowMs: Number(env.SEND_WINDOW_MS),

@@ -16,6 +16,7 @@ crate::unary::unary! {
         GetOwnInvoice(GetOwnInvoiceRequest) -> OwnInvoice,
         CancelOwnInvoice(CancelOwnInvoiceRequest) -> OwnInvoice,
         RetryOwnInvoice(RetryOwnInvoiceRequest) -> OwnInvoice,
+        RetryOwnInvoiceWithAmount(RetryOwnInvoiceWithAmountRequest) -> OwnInvoice,
         RecordOwnTransfer(RecordOwnTransferRequest) -> OwnInvoice,
         RecordOwnCreditNote(RecordOwnCreditNoteRequest) -> OwnInvoice,
     }
@@ -142,7 +143,6 @@ impl Client {
         let request = v1::RetryOwnInvoiceRequest {
             invoice_id: invoice_id.to_owned(),
             retry_id: retry_id.to_owned(),
-            amount_minor: None,
         };
         self.invoice_after(request).await
     }
@@ -156,10 +156,10 @@ impl Client {
         retry_id: &str,
         amount_minor: i64,
     ) -> Result<v1::OwnInvoice, Failure> {
-        let request = v1::RetryOwnInvoiceRequest {
+        let request = v1::RetryOwnInvoiceWithAmountRequest {
             invoice_id: invoice_id.to_owned(),
             retry_id: retry_id.to_owned(),
-            amount_minor: Some(amount_minor),
+            amount_minor,
         };
         self.invoice_after(request).await
     }

@@ -115,14 +115,14 @@ impl Client {
                         let has_handler = is_due_again.contains_key(&id);
                         is_due_again.insert(id.clone(), has_handler);
                         if !has_handler {
-                            handlers.push(handle(&handler, id));
+                            handlers.push(handle(self, &handler, id));
                         }
                     }
                 }
                 Some(id) = handlers.next() => {
                     if is_due_again.remove(&id) == Some(true) {
                         is_due_again.insert(id.clone(), false);
-                        handlers.push(handle(&handler, id));
+                        handlers.push(handle(self, &handler, id));
                     }
                 }
             }
@@ -203,11 +203,18 @@ impl Client {
     }
 }
 
-/// Runs the handler, logs its failure, and returns the id.
-async fn handle<Handled>(handler: &impl Fn(String) -> Handled, invoice_id: String) -> String
+/// Runs the handler unless the client is stopped, logs its failure, and returns the id.
+async fn handle<Handled>(
+    client: &Client,
+    handler: &impl Fn(String) -> Handled,
+    invoice_id: String,
+) -> String
 where
     Handled: Future<Output = Result<(), Box<dyn Error + Send + Sync>>>,
 {
+    if client.is_stopped() {
+        return invoice_id;
+    }
     let handling = AssertUnwindSafe(async { handler(invoice_id.clone()).await });
     match handling.catch_unwind().await {
         Ok(Ok(())) => {}

@@ -32,7 +32,7 @@ struct State {
     denies: bool,
     asked: Vec<v1::GetDueInvoicesRequest>,
     submitted: Vec<v1::SubmitOwnInvoiceRequest>,
-    retried: Vec<v1::RetryOwnInvoiceRequest>,
+    retried_amounts: Vec<Option<i64>>,
     begun: Vec<v1::BeginRequest>,
     outcomes: Vec<Outcome>,
 }
@@ -85,8 +85,15 @@ fn answers(state: Arc<Mutex<State>>) -> Answers<Arc<Mutex<State>>> {
         state.lock().submitted.push(request);
         Ok(v1::OwnInvoice::default())
     });
-    answers.unary(|state, request: v1::RetryOwnInvoiceRequest| {
-        state.lock().retried.push(request);
+    answers.unary(|state, _: v1::RetryOwnInvoiceRequest| {
+        state.lock().retried_amounts.push(None);
+        Ok(v1::OwnInvoice::default())
+    });
+    answers.unary(|state, request: v1::RetryOwnInvoiceWithAmountRequest| {
+        state
+            .lock()
+            .retried_amounts
+            .push(Some(request.amount_minor));
         Ok(v1::OwnInvoice::default())
     });
     answers.unary(|state, request: v1::BeginRequest| {
@@ -161,12 +168,7 @@ async fn a_submission_and_a_retry_carry_their_values() -> Result<()> {
     assert_eq!((free.total_minor, &*free.provider), (Some(0), "acme"));
     assert_eq!((later.version, &*later.provider), (Some(2), "other"));
     assert_eq!((free.due_at_unix_ms, later.due_at_unix_ms), (0, 3_600_000));
-    let amounts: Vec<_> = state
-        .retried
-        .iter()
-        .map(|retry| retry.amount_minor)
-        .collect();
-    assert_eq!(amounts, [None, Some(500)]);
+    assert_eq!(state.retried_amounts, [None, Some(500)]);
     Ok(())
 }
 
@@ -274,6 +276,21 @@ async fn a_stop_ends_a_long_wait_and_a_drain_waits_for_the_handlers() -> Result<
     running.await??;
     assert_eq!(started.elapsed().as_secs(), 5);
     assert_matches!(nodes.state.lock().outcomes[..], [Outcome::Charged(_)]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_handler_that_stops_the_client_is_the_last_of_its_answer() -> Result<()> {
+    let (_nodes, builder) = Nodes::start(&["a", "b", "c"]);
+    let client = builder.build()?;
+    let started = std::cell::Cell::new(0);
+    let handler = |_| async {
+        started.set(started.get() + 1);
+        client.stop();
+        Ok(())
+    };
+    client.run(handler, RunOptions::default()).await?;
+    assert_eq!(started.get(), 1);
     Ok(())
 }
 

@@ -57,7 +57,7 @@ fn required_commands() -> Vec<String> {
             // Only earlier releases write these.
             Bootstrap BootstrapWithin FinishUpgrade SubmitInvoice
             // Newer than release 8.
-            IfUnchanged ReportNews NoteCrossedNews AnswerSearch
+            IfUnchanged ReportNews NoteCrossedNews AnswerSearch BeginOwn
         }
     );
     let actions = required!(Action,
@@ -71,8 +71,9 @@ fn required_commands() -> Vec<String> {
         exempt {
             // It answers a question that only the upgrade from release 4 raises.
             AcceptNewRules Keep RecordRefund StateGift });
-    let changes =
-        required!(OwnChange, "own ChangeOwnInvoice" => { Cancel Retry Transfer CreditNote });
+    let changes = required!(OwnChange, "own ChangeOwnInvoice" => {
+ Cancel Retry Transfer CreditNote
+}; exempt { Submit ChargeRise });
     let answers = required!(EntryAnswer, "own AnswerEntry" => { SameAs Stands Reversed NewsChecked }; exempt { ReversedOn });
     [commands, actions, changes, answers].concat()
 }
@@ -96,7 +97,9 @@ fn required_reports() -> Vec<String> {
             Charged Declined NotSent Unknown NotCharged Pending Failed
         }; exempt { PendingIn }));
     }
-    required.extend(required!(OwnRetry, "own Declined" => { BackOff After Never }));
+    required.extend(
+        required!(OwnRetry, "own Declined" => { BackOff After Never }; exempt { Schedule }),
+    );
     for news in ["dated", "undated", "checked", "day's"] {
         required.extend(required!(PaymentStatus, format!("own {news} news") => {
             Succeeded Pending Failed Returned Refunded Reversed

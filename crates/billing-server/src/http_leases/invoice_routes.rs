@@ -227,13 +227,22 @@ async fn retry_own_invoice(
     caller: HttpCaller,
     JsonBody(body): JsonBody<RetryOwnInvoiceRequest>,
 ) -> Result<Response, Problem> {
-    let request = v1::RetryOwnInvoiceRequest {
-        invoice_id: body.invoice_id,
-        retry_id: payment_id(Some(body.retry_id)),
-        amount_minor: body.amount_minor,
-    };
+    let (invoice_id, retry_id) = (body.invoice_id, payment_id(Some(body.retry_id)));
     let mut invoices = caller.own_invoices();
-    let call = invoices.retry_own_invoice(caller.request(request));
+    let Some(amount_minor) = body.amount_minor else {
+        let request = v1::RetryOwnInvoiceRequest {
+            invoice_id,
+            retry_id,
+        };
+        let call = invoices.retry_own_invoice(caller.request(request));
+        return answer(caller.response(call).await);
+    };
+    let request = v1::RetryOwnInvoiceWithAmountRequest {
+        invoice_id,
+        retry_id,
+        amount_minor,
+    };
+    let call = invoices.retry_own_invoice_with_amount(caller.request(request));
     answer(caller.response(call).await)
 }
 

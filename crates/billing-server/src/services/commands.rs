@@ -233,6 +233,10 @@ ledger_requests! {
         |request, _| Command::try_from(request),
         Reply::OwnInvoice(invoice) => (*invoice).into();
 
+    RetryOwnInvoiceWithAmountRequest => OwnInvoice, |_| CLIENT,
+        |request, _| Command::try_from(request),
+        Reply::OwnInvoice(invoice) => (*invoice).into();
+
     RecordOwnTransferRequest => OwnInvoice, |_| CLIENT,
         |request, _| Command::try_from(request),
         Reply::OwnInvoice(invoice) => (*invoice).into();

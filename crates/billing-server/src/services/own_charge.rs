@@ -35,6 +35,7 @@ impl OwnInvoiceService for Services {
         submit_own_invoice(SubmitOwnInvoiceRequest);
         cancel_own_invoice(CancelOwnInvoiceRequest);
         retry_own_invoice(RetryOwnInvoiceRequest);
+        retry_own_invoice_with_amount(RetryOwnInvoiceWithAmountRequest);
         record_own_transfer(RecordOwnTransferRequest);
         record_own_credit_note(RecordOwnCreditNoteRequest);
     }

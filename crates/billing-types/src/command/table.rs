@@ -390,6 +390,7 @@ command_table! {
             "SubmitOwnInvoice" => WorkerAndGate,
             "CancelOwnInvoice" => WorkerAndGate,
             "RetryOwnInvoice" => WorkerAndGate,
+            "RetryOwnInvoiceWithAmount" => WorkerAndGate,
             "RecordOwnTransfer" => WorkerAndGate,
             "RecordOwnCreditNote" => WorkerAndGate
         ],

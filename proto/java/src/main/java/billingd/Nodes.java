@@ -156,7 +156,7 @@ final class Nodes {
                 refuseIfDenied(replies.values());
                 // `run` survives Unavailable, and would ask the nodes of another ledger for good.
                 long strangers = replies.values().stream().filter(Reply::hasOtherLedger).count();
-                if (route.equals(DueInvoices.ROUTE) && strangers == endpoints.size()) {
+                if (route.equals(DueInvoices.ROUTE) && strangers >= majority()) {
                     throw Refused.of(reply.body());
                 }
             }
