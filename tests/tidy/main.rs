@@ -758,6 +758,8 @@ fn the_first_parts_guides_need_no_worker() -> anyhow::Result<()> {
         for (number, line) in (1..).zip(text.lines()) {
             // The shipped settings for Prometheus have this job, which the reader must delete.
             let line = line.replace("the job `billing-worker`", "").to_lowercase();
+            // Celery's own command.
+            let line = line.replace("celery --app tasks worker", "");
             let names_worker = line.contains("stripe") || line.contains("worker");
             if names_worker && !line.contains("](../stripe/") {
                 let path = path.display();

@@ -88,7 +88,8 @@ async fn a_run_in_which_every_charge_fails_is_not_called_finished() -> Result<()
     let test = Office::with_http(3).await?;
     let cluster = &test.cluster;
     let calls = stream::iter(0..400).map(async |nth| {
-        let outcome = if nth % 2 == 0 {
+        // More unknown outcomes would pause the run.
+        let outcome = if nth % 50 == 0 {
             unknown()
         } else {
             declined_for_a_day("do_not_honor")

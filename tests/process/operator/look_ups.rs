@@ -229,11 +229,16 @@ async fn a_found_payment_that_states_too_little_is_confirmed_or_voided_by_the_ad
         expect_advice(&test, id, &[why, "is not for this invoice"]).await?;
         follow(&test.cluster, id, cue, status)?;
     }
-    // The look-up keeps showing the voided payment.
-    ctl(&test, "invoice retry theirs", 0, &["PENDING"])?;
+    // The look-up keeps showing the voided payment, which is a question once more.
     let payment = json!({"payment_id": "pay_theirs", "status": "succeeded"});
-    let asked = shop.ticket("theirs").await?;
-    shop.answer(&asked, json!([payment])).await?;
+    for asks in [true, false] {
+        ctl(&test, "invoice retry theirs", 0, &["PENDING"])?;
+        let asked = shop.ticket("theirs").await?;
+        shop.answer(&asked, json!([payment])).await?;
+        if asks {
+            follow(&test.cluster, "theirs", "does not show that", "FAILED")?;
+        }
+    }
     let granted = shop.begin("theirs").await?;
     ensure!(granted["token"].is_string(), "{granted}");
     Ok(())

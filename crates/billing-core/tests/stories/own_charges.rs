@@ -607,7 +607,7 @@ fn the_caller_names_the_rest_after_a_part_payment() {
          4s  ana finishes inv/2 charged token 1       => paid by T1
          4s  balance of inv                           => PAID, owed 80, paid 80
          5s  ana asks two of 80                       => L.1.two of 80 within 60000 ms, token 2
-         6s  ana finishes two/1 charged of 85 token 2 => needs a person: REVIEW
+         6s  ana finishes two/1 charged of 85 token 2 => needs a person: REVIEW | from 9: paid by L.1.two
              alarm: two L.1.two: charged with another sum than invoiced
     ",
     );
