@@ -188,7 +188,7 @@ impl OutageProvider {
 
     /// Answers a request that it has charged, unless the outage has broken the connection.
     fn respond(&mut self, key: &str, outcome: ChargeOutcome) -> ChargeOutcome {
-        if self.down_since.is_some() {
+        if self.down_since.is_some() && !self.unanswered.contains(key) {
             if !self.drains {
                 return self.leave_unanswered(key);
             }
