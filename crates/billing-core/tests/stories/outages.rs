@@ -324,7 +324,8 @@ fn unknown_after_a_run(seed: u64, request: fn(usize, u64) -> (u64, u64)) -> (usi
 #[test]
 #[ignore = "long"]
 fn a_provider_that_fails_in_part_costs_about_forty_invoices_and_a_healthy_one_is_never_paused() {
-    let rows: [fn(usize, u64) -> (u64, u64); 6] = [
+    type Row = fn(usize, u64) -> (u64, u64);
+    let rows: [Row; 6] = [
         |_, _| (300, 100),
         |_, now_ms| (300, if now_ms < 20_000 { 90 } else { 0 }),
         |_, _| (300, 70),
