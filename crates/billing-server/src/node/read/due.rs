@@ -22,6 +22,9 @@ use crate::raft::types::LeaderId;
 
 /// A call waits this long for the queue to fill, and then gets what the queue has so far.
 const FILL_AWAITED: Duration = Duration::from_secs(1);
+/// A fill lets the heartbeats run after this many invoices. A leader that is silent for long loses
+/// its office, and the next one would fill its own queue.
+const FILL_STEP: usize = 100;
 /// The pause after a fill that could not read the archive.
 const FILL_AGAIN_AFTER: Duration = Duration::from_secs(60);
 /// The queue counts in cluster time, and due dates follow the wall clock. So it is filled anew
@@ -123,11 +126,14 @@ impl Due {
         };
         let mut in_memory = ledger.due_calls().peekable();
         while in_memory.peek().is_some() {
-            let page = in_memory.by_ref().take(PAGE_MAX).flatten().collect();
+            if node.leadership() != Some(leadership) {
+                return Ok(());
+            }
+            let page = in_memory.by_ref().take(FILL_STEP).flatten().collect();
             add(node, leadership, &ledger, page);
             tokio::task::yield_now().await;
         }
-        for numbers in ledger.records_to_check().chunks(PAGE_MAX) {
+        for numbers in ledger.records_to_check().chunks(FILL_STEP) {
             if node.leadership() != Some(leadership) {
                 return Ok(());
             }
