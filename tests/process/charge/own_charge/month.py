@@ -2,8 +2,8 @@
 
 usage: month.py RUN INVOICES
 
-No process is stopped, and no person acts. Only an invoice whose eighth payment has failed, or whose
-money has gone back, may need a person at any time.
+No process is stopped, and no person acts. Only an invoice whose eighth card payment or third debit
+has failed, or whose money has gone back, may need a person at any time.
 """
 
 import json
@@ -23,6 +23,7 @@ DAY = 86400
 INSTANCES = 3
 PATIENCE = 500
 DECLINES_MAX = 8
+FAILED_DEBITS_MAX = 3
 KINDS = {
     "cards-with-keys": Kind(honours_keys=True),
     "cards-without-keys": Kind(search_lag=1),
@@ -60,10 +61,11 @@ def not_paying(provider: Provider) -> set[str]:
     """The invoices that may need a person by now."""
     with provider.lock:
         statuses = {name: [one.status for one in all] for name, all in provider.books.items()}
+    failures_max = FAILED_DEBITS_MAX if provider.kind.has_debits else DECLINES_MAX
     return {
         name
         for name, of_invoice in statuses.items()
-        if "returned" in of_invoice or of_invoice == ["failed"] * DECLINES_MAX
+        if "returned" in of_invoice or of_invoice == ["failed"] * failures_max
     }
 
 

@@ -19,6 +19,8 @@ RETURN_AFTER = 0.5
 WEBHOOK_DELAY_MAX = 2.0
 
 WEBHOOKS_AT_ONCE = 24
+# billingd pauses the provider after ten unknown outcomes, and then only probes it.
+INVOICES_IN_OUTAGE = 12
 
 
 @dataclass(frozen=True)
@@ -40,7 +42,7 @@ class Fate(enum.Enum):
     REPLY_IS_LOST = enum.auto()
     GOES_BACK = enum.auto()
     # An invoice with one of these two meets the outage at its first request, so after its first
-    # look-up. The outage lasts until all of them have met it.
+    # look-up. The outage lasts until `INVOICES_IN_OUTAGE` have met it.
     CHARGED_IN_OUTAGE = enum.auto()
     DROPPED_IN_OUTAGE = enum.auto()
 
@@ -106,8 +108,8 @@ class Provider:
         self.charged_twice: list[str] = []
         self.webhook_urls: list[str] = []
         self._by_reference: dict[str, list[Payment]] = defaultdict(list)
-        in_outage = (Fate.CHARGED_IN_OUTAGE, Fate.DROPPED_IN_OUTAGE)
-        self._before_outage_ends = {name for name, fate in fates.items() if fate in in_outage}
+        self._has_outage = Fate.DROPPED_IN_OUTAGE in fates.values()
+        self._met_outage: set[str] = set()
         # The changes of status and the webhooks that are to come, each with its time.
         self._changes: list[tuple[float, Payment, str]] = []
         self._webhooks: list[tuple[float, dict[str, Any]]] = []
@@ -139,12 +141,16 @@ class Provider:
         with self.lock:
             return bool(self._changes or self._webhooks)
 
+    def _is_down(self) -> bool:
+        return self._has_outage and len(self._met_outage) < INVOICES_IN_OUTAGE
+
     def _pay(self, invoice_id: str, reference: str, amount_minor: int) -> tuple[int, object] | None:
         if self.kind.honours_keys and self._by_reference[reference]:
             return 200, self._by_reference[reference][0].shown()
         fate = self.fates[invoice_id]
-        is_down = invoice_id in self._before_outage_ends
-        self._before_outage_ends.discard(invoice_id)
+        is_down = self._is_down()
+        if is_down:
+            self._met_outage.add(invoice_id)
         if not is_down or fate is Fate.CHARGED_IN_OUTAGE:
             payment = self._create(invoice_id, reference, amount_minor)
         if is_down:
@@ -180,7 +186,7 @@ class Provider:
                 self._webhooks.append((now + delay, payment.shown()))
 
     def _search(self, invoice_id: str) -> tuple[int, object]:
-        is_down = self._before_outage_ends and invoice_id not in self._before_outage_ends
+        is_down = self._is_down() and invoice_id in self._met_outage
         if is_down or self.kind.search_lag is None:
             return 503, "down"
         until = time.monotonic() - self.kind.search_lag
