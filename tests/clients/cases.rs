@@ -792,49 +792,7 @@ pub const CASES: &[Case] = &[
         ],
         kept: ONCE,
     },
-    // Bursts.
-    Case {
-        name: "burst",
-        times: BURST,
-        steps: &[
-            CountRequests(Ana),
-            DelayResponses,
-            Burst(Ana),
-            ResponseIsDelayed,
-            PassMs(1_000),
-            FewResponsesAreDelayed,
-            SendResponses,
-            BurstIsPaid(Ana),
-            FewRequests(Ana),
-        ],
-        kept: ONCE,
-    },
-    Case {
-        name: "burst_on_slow_disks",
-        times: BURST,
-        steps: &[
-            SlowDisks,
-            CountRequests(Ana),
-            Burst(Ana),
-            BurstIsPaid(Ana),
-            FewRequests(Ana),
-        ],
-        kept: ONCE,
-    },
-    Case {
-        name: "burst_at_a_frozen_leader",
-        times: BURST,
-        steps: &[
-            DelayResponses,
-            Burst(Ana),
-            ResponseIsDelayed,
-            FreezeLeader,
-            SendResponses,
-            BurstIsPaid(Ana),
-        ],
-        kept: ONCE,
-    },
-    // Months.
+    // Months. They restart nodes, which would otherwise replay the bursts' log each time.
     Case {
         name: "small_month",
         times: MONTH,
@@ -889,6 +847,48 @@ pub const CASES: &[Case] = &[
             leader_killed_at: 700,
             is_long: true,
         })],
+        kept: ONCE,
+    },
+    // Bursts.
+    Case {
+        name: "burst",
+        times: BURST,
+        steps: &[
+            CountRequests(Ana),
+            DelayResponses,
+            Burst(Ana),
+            ResponseIsDelayed,
+            PassMs(1_000),
+            FewResponsesAreDelayed,
+            SendResponses,
+            BurstIsPaid(Ana),
+            FewRequests(Ana),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "burst_on_slow_disks",
+        times: BURST,
+        steps: &[
+            SlowDisks,
+            CountRequests(Ana),
+            Burst(Ana),
+            BurstIsPaid(Ana),
+            FewRequests(Ana),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "burst_at_a_frozen_leader",
+        times: BURST,
+        steps: &[
+            DelayResponses,
+            Burst(Ana),
+            ResponseIsDelayed,
+            FreezeLeader,
+            SendResponses,
+            BurstIsPaid(Ana),
+        ],
         kept: ONCE,
     },
 ];
