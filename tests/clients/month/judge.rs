@@ -77,7 +77,8 @@ pub fn judge(
     let customers = (0..plan.invoices).map(Customer::of);
     let never_paying = customers.filter(|customer| customer.never_pays()).count();
     let listed_max = never_paying + plan.kills.len() * plan.handlers;
-    let (requests, failures) = (provider.requests, provider.outage_failures);
+    let requests = provider.requests;
+    let failures = provider.outage_failures;
     let figures = format!(
         "{} paid, {} listed, {calls} calls of the handler, {requests} requests, {failures} lost in \
          the outage",

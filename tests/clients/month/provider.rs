@@ -195,7 +195,8 @@ impl<'a> Provider<'a> {
     fn present(&mut self, charge: Charge) -> Result<(u16, Value)> {
         let account = self.account(&charge.invoice_id)?;
         account.presented += 1;
-        let (customer, presented) = (account.customer, account.presented);
+        let customer = account.customer;
+        let presented = account.presented;
         match customer {
             Customer::Card { declines } if presented <= declines => {
                 Ok((402, json!({"code": "no_funds"})))

@@ -547,7 +547,8 @@ fn the_queue_gets_one_probe_at_a_time() {
     let mut leader = Leader::in_outage();
     let offer = |leader: &mut Leader| {
         let name = ProviderId::new("psp").ok();
-        let (now, wall) = (ClusterTime(leader.now_ms), leader.wall());
+        let now = ClusterTime(leader.now_ms);
+        let wall = leader.wall();
         leader
             .providers
             .offer_attempts(name.as_ref(), 16, now, wall)
@@ -587,7 +588,8 @@ fn the_queue_keeps_a_probe_for_an_invoice_without_errors() {
     }
     assert_eq!(leader.begin("z-fresh"), withheld(2_000));
     leader.wait(2_000);
-    let (now, wall) = (ClusterTime(leader.now_ms), leader.wall());
+    let now = ClusterTime(leader.now_ms);
+    let wall = leader.wall();
     let mut queue = DueQueue::default();
     for (id, call) in leader.ledger.due_calls().flatten() {
         queue.fill(id, &call, now);

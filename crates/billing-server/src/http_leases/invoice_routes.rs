@@ -227,7 +227,8 @@ async fn retry_own_invoice(
     caller: HttpCaller,
     JsonBody(body): JsonBody<RetryOwnInvoiceRequest>,
 ) -> Result<Response, Problem> {
-    let (invoice_id, retry_id) = (body.invoice_id, payment_id(Some(body.retry_id)));
+    let invoice_id = body.invoice_id;
+    let retry_id = payment_id(Some(body.retry_id));
     let mut invoices = caller.own_invoices();
     let Some(amount_minor) = body.amount_minor else {
         let request = v1::RetryOwnInvoiceRequest {
