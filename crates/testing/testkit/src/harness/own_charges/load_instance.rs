@@ -32,10 +32,11 @@ const REQUEST_TAKES: Duration = Duration::from_millis(20);
 const PAUSE: Duration = Duration::from_millis(80);
 /// An instance with so many unpaid invoices makes no new one.
 const UNPAID_MAX: usize = 32;
-/// Of so many invoices, one loses the reply to its payment.
-const LOSE_REPLY_EVERY: usize = 7;
+/// Of so many invoices, one loses the reply to its payment. Both losses and those of a fault must
+/// stay below a fifth of the requests, or the cluster pauses the provider.
+const LOSE_REPLY_EVERY: usize = 17;
 /// Of so many invoices, one loses its first request.
-const LOSE_REQUEST_EVERY: usize = 11;
+const LOSE_REQUEST_EVERY: usize = 23;
 
 pub(super) fn invoice_id(number: usize) -> String {
     format!("own-{number}")
