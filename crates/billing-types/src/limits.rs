@@ -231,6 +231,9 @@ pub const TOKEN_MS_SHIFT: u32 = 20;
 pub const TOKEN_JUMP: u64 = 1 << 29;
 /// In debug builds, all invariants are checked on all records after this many applies.
 pub const FULL_CHECK_EVERY: u64 = 1_000;
+/// Outside the simulation, a ledger with more records in memory checks only what an apply has
+/// changed. An unoptimized leader would otherwise be silent for so long that it loses its office.
+pub const FULL_CHECK_RECORDS_MAX: usize = 500;
 
 const _: () = assert!(TTL_MS_MIN < TTL_MS_MAX && PRIORITY_MIN < PRIORITY_MAX);
 const _: () = assert!(

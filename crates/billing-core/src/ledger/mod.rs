@@ -44,7 +44,7 @@ mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use billing_types::limits::FULL_CHECK_EVERY;
+use billing_types::limits::{FULL_CHECK_EVERY, FULL_CHECK_RECORDS_MAX};
 use billing_types::{
     Actor, ClusterTime, Command, InvoiceId, Rejection, Reply, SessionId, Stamp, rule,
 };
@@ -226,7 +226,9 @@ impl Ledger {
         );
         self.rehash_if_many();
         if cfg!(debug_assertions) {
-            let full = self.cx.scalars.applies.is_multiple_of(FULL_CHECK_EVERY);
+            let is_affordable =
+                cfg!(feature = "sabotage") || self.invoices.len() <= FULL_CHECK_RECORDS_MAX;
+            let full = self.cx.scalars.applies.is_multiple_of(FULL_CHECK_EVERY) && is_affordable;
             let checked = self.check_touched(time_before);
             let checked = if full {
                 checked.and_then(|()| self.check_invariants())
