@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{ClusterTime, OutOfBounds};
+use crate::ids::{ClusterTime, OutOfBounds, WallTime};
 
 /// Ties the answer of a look-up to the state in which the ledger has asked for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,21 +42,26 @@ pub struct SearchTicket {
     /// A digest of the caller's provider, and of whether it sends the reference. 0: the caller has
     /// got the payment's id, and need not search.
     pub search: u64,
+    /// The date of the question, which says whether it was a payment's check. The cluster time
+    /// cannot tell, because it stands still without a leader.
+    pub asked_on: WallTime,
 }
 
 impl fmt::Display for SearchTicket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{:x}", self.ticket, self.search)
+        write!(f, "{}.{:x}.{:x}", self.ticket, self.search, self.asked_on.0)
     }
 }
 
 impl std::str::FromStr for SearchTicket {
     type Err = OutOfBounds;
     fn from_str(text: &str) -> Result<Self, OutOfBounds> {
-        let ticket = text.split_once('.').and_then(|(ticket, search)| {
+        let ticket = text.split_once('.').and_then(|(ticket, rest)| {
+            let (search, asked_on) = rest.split_once('.')?;
             Some(Self {
                 ticket: ticket.parse().ok()?,
                 search: u64::from_str_radix(search, 16).ok()?,
+                asked_on: WallTime(u64::from_str_radix(asked_on, 16).ok()?),
             })
         });
         ticket.ok_or_else(|| OutOfBounds::new("ticket", "one that Begin has returned"))

@@ -180,6 +180,16 @@ mod switch {
         KnownReferenceIsUsedUp,
         /// An answer is fresh only under the leader that has asked for it.
         AnswerIsOfOneLeader,
+        /// An answer that has taken more than five minutes gives no permission.
+        AnswerMustBeFresh,
+        /// The statuses of a list count by their rank and their dates, and not by their order.
+        ListIsRanked,
+        /// A look-up's undated success of a known payment changes nothing.
+        UndatedSuccessIsNoNews,
+        /// A payment with a reference that the ledger has not issued is a sign of lost entries.
+        LostEntriesAreShown,
+        /// While a provider has no proof, a holder that has made a payment looks it up.
+        PaymentAsksForProof,
         /// "No payment" counts only from a look-up that has found a payment.
         LookUpNeedsProof,
         /// Only a caller that names an attempt's provider continues it, or ends it by "no payment".

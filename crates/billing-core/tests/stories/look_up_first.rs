@@ -346,6 +346,17 @@ fn a_check_comes_once_after_the_time_in_flight_and_lapses_after_a_week() {
 }
 
 #[test]
+fn a_late_answer_is_no_check_although_the_cluster_time_has_stood_still() {
+    check_permitted(
+        "0s  ana finishes inv/1 charged id P1 ended token 1 => check L.1.inv; paid by P1
+         0s  wall is 2h ahead
+         1s  ana answers inv/1 none                         => paid by P1
+         1s  proofs                                         => none
+         1s  ana asks inv of 80 looks 1h                    => check L.1.inv; paid by P1",
+    );
+}
+
+#[test]
 fn a_check_tells_another_customer_nothing() {
     check_proven(
         "1h  gym asks inv of 80 to cus-2 version 1 looks 1h => other customer_id; needs a person: PAID; total 80",

@@ -102,7 +102,7 @@ const fn in_fast_shop(name: &'static str, run: fn(&mut World) -> Result<()>) -> 
     }
 }
 
-pub const ALL: [Scenario; 53] = [
+pub const ALL: [Scenario; 54] = [
     scenario!(swarm),
     scenario!(swarm_changes),
     scenario!(swarm_restores),
@@ -182,6 +182,11 @@ pub const ALL: [Scenario; 53] = [
         name: "own_stories",
         settings: |_| callers(0),
         run: own_charges::stories::run,
+    },
+    Scenario {
+        name: "own_slow_look_up",
+        settings: |_| callers(0),
+        run: own_charges::stories::run_slow_look_up,
     },
     scenario!(batches, |_| callers(1)),
 ];

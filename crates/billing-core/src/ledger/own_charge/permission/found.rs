@@ -44,6 +44,9 @@ pub(super) enum Shown {
 /// Returns the statuses that count, in the order in which to record them: the payments that have only
 /// failed, the other payments, and the money that has gone back with what has followed, each by date.
 pub(super) fn ranked(all: &[Found]) -> Vec<&Found> {
+    if !rule!(ListIsRanked) {
+        return all.iter().collect();
+    }
     let mut ranked: Vec<&Found> = all
         .iter()
         .filter(|found| !is_outranked(found, all))
@@ -127,7 +130,7 @@ pub(super) fn record_found(
     }
     if let Some(number) = lost {
         invoice.change().slot.use_up_number(number);
-        if !is_failure {
+        if !is_failure && rule!(LostEntriesAreShown) {
             note_lost_entries(cx, invoice, number);
         }
     }
@@ -203,7 +206,8 @@ fn source_of(
         }
         PaymentStatus::Succeeded { .. } if is_lost_money && found.at.is_some() => false,
         PaymentStatus::Succeeded { .. } if is_awaited => search.is_current,
-        PaymentStatus::Succeeded { .. } => found.at.is_some() && search.is_check,
+        PaymentStatus::Succeeded { .. } if found.at.is_some() => search.is_check,
+        PaymentStatus::Succeeded { .. } => !rule!(UndatedSuccessIsNoNews),
 
         PaymentStatus::Pending { .. } if !is_recorded && invoice.tracked(id).is_none() => true,
         PaymentStatus::Pending { .. } if is_awaited => search.is_current,

@@ -5,7 +5,7 @@ use billing_types::limits::LOOK_UP_FRESH_MS;
 use billing_types::own_charge::BeginRefusal;
 use billing_types::{
     AnswerSearch, AttemptNumber, Found, OwnChargeState, OwnPayment, PaymentStatus, Rejection,
-    Reply, SearchAnswer, WallTime, rule,
+    Reply, SearchAnswer, rule,
 };
 
 use super::found::{Search, Shown, ranked, record_found};
@@ -32,14 +32,13 @@ pub(crate) fn answer_search(
     let ticket = answer.ticket.ticket;
     let attempt = invoice.attempt(number);
     let is_of_provider = attempt.and_then(search_of_attempt) == Some(answer.ticket.search);
-    let waited_ms = ticket.asked_at.ms_until(cx.scalars.now);
-    let asked_at = WallTime(cx.wall_earliest().0.saturating_sub(waited_ms));
+    let asked_on = answer.ticket.asked_on;
     let search = Search {
         key: &answer.key,
         asked_at: ticket.asked_at,
         is_current: is_current(cx, invoice, number, ticket) || !rule!(AnswerCountsForItsState),
         is_check: is_of_provider
-            && attempt.is_some_and(|attempt| is_check_due(cx, invoice, attempt, asked_at)),
+            && attempt.is_some_and(|attempt| is_check_due(cx, invoice, attempt, asked_on)),
         number_last: invoice.slot.number_last(),
         all: match &answer.answer {
             SearchAnswer::All(all) => all,

@@ -131,7 +131,7 @@ fn has_fresh_answer(cx: &Context, invoice: &Invoice, number: AttemptNumber, sear
 }
 
 pub(super) fn is_recent(cx: &Context, ticket: LookUpTicket) -> bool {
-    ticket.asked_at.ms_until(cx.scalars.now) <= LOOK_UP_FRESH_MS
+    ticket.asked_at.ms_until(cx.scalars.now) <= LOOK_UP_FRESH_MS || !rule!(AnswerMustBeFresh)
 }
 
 /// Adds a ticket to the reply of a holder that has made a payment, if its look-up has no proof.
@@ -151,6 +151,7 @@ pub(super) fn with_ticket_for_proof(
             && attempt.has_look_up()
             && attempt.was_permitted_to(finish.token)
             && !is_believed(cx, attempt)
+            && rule!(PaymentAsksForProof)
     });
     match (unproven.and_then(search_of_attempt), reply) {
         (Some(search), Reply::OwnChargeState(state)) => {
@@ -182,7 +183,11 @@ fn ask(
             key: own_key(cx, invoice, number),
             customer: former.map_or(debt.customer, |payer| payer.customer.clone()),
             currency: debt.currency,
-            ticket: SearchTicket { ticket, search },
+            ticket: SearchTicket {
+                ticket,
+                search,
+                asked_on: cx.wall_earliest(),
+            },
         }),
     }
 }

@@ -103,6 +103,13 @@ pub fn run(world: &mut World) -> Result<()> {
             return Err(broken("story_holds", Some(story.name), what));
         }
     }
+    let report = insist(world, "read the report", async |client| {
+        client.collection_report(false).await
+    })?;
+    if report.lost_entries.is_none() {
+        let what = "the doctor must show that entries are lost".to_owned();
+        return Err(broken("story_holds", None, what));
+    }
     world.wait_until_applied()?;
     world.check_final_state()
 }

@@ -110,13 +110,7 @@ const STORIES: &[Story] = &[
 
 /// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
-    world.guarantees.valid_for = SEND_WINDOW;
-    world.guarantees.in_flight_max = IN_FLIGHT_MIN;
-    world.guarantees.own_charges = true;
-    // A story may stall between its check and its request.
-    world.guarantees.sends_are_prompt = false;
-    // The operator's machine must have started.
-    world.run_for(Duration::from_millis(5))?;
+    prepare(world)?;
     endings::play_all(world, look_ups::FIRST)?;
     pay_ordinary_invoices(world, "early")?;
     play_payment_stories(world)?;
@@ -134,6 +128,25 @@ pub fn run(world: &mut World) -> Result<()> {
     whole_ledger::play_each(world)?;
     world.wait_until_applied()?;
     world.check_final_state()
+}
+
+/// Runs the scenario `own_slow_look_up`: one story whose search takes minutes.
+pub fn run_slow_look_up(world: &mut World) -> Result<()> {
+    prepare(world)?;
+    let search = Duration::from_millis(look_ups::SLOW_SEARCH_MS);
+    endings::play_all_while(world, look_ups::SLOW, |world| world.run_for(search))?;
+    world.wait_until_applied()?;
+    world.check_final_state()
+}
+
+fn prepare(world: &mut World) -> Result<()> {
+    world.guarantees.valid_for = SEND_WINDOW;
+    world.guarantees.in_flight_max = IN_FLIGHT_MIN;
+    world.guarantees.own_charges = true;
+    // A story may stall between its check and its request.
+    world.guarantees.sends_are_prompt = false;
+    // The operator's machine must have started.
+    world.run_for(Duration::from_millis(5))
 }
 
 /// Starts a story on the operator's machine. The job returns its books, and whether it has failed.

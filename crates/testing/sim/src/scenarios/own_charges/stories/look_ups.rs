@@ -4,11 +4,12 @@
 use anyhow::{Result, ensure};
 use billing_client::LookUpOutcome;
 use billing_client::v1::{InvoiceStatus, PersonReason};
+use billing_core::limits::LOOK_UP_FRESH_MS;
 
 use super::super::books::Request;
-use super::super::books::Status::{Refunded, Returned, Succeeded};
+use super::super::books::Status::{Failed, Pending, Refunded, Returned, Succeeded};
 use super::super::setup::{Search, Setup, found_of};
-use super::super::stage::Fate::{Answered, Hidden, ResponseLost};
+use super::super::stage::Fate::{Answered, Hidden, RequestLost, ResponseLost};
 use super::super::stage::{AMOUNT, LISTING, LOOKING_UP, Stage};
 use super::endings::{StoryWithEnding, ending};
 use super::later_news::expect_refunded;
@@ -27,7 +28,15 @@ pub const STORIES: &[StoryWithEnding] = &[
     ending!(a_check_finds_a_refund_without_a_webhook, Paid, charged: 50),
     ending!(a_check_lists_a_return, Failed, charged: 0, listed: MoneyReturned),
     ending!(a_look_up_that_has_missed_a_payment_ends_no_attempt, Paid, charged: 80),
+    ending!(one_payment_lets_the_look_up_end_a_lost_request, Paid, charged: 80),
+    ending!(a_list_may_begin_with_its_newest_status, Paid, charged: 80),
+    ending!(the_undated_success_of_a_returned_payment_lets_a_retry_charge, Paid, charged: 80),
 ];
+
+/// It takes [`SLOW_SEARCH_MS`], which is too long for the other stories to wait.
+pub const SLOW: &[StoryWithEnding] =
+    &[ending!(a_late_answer_gives_no_permission, Paid, charged: 80)];
+pub const SLOW_SEARCH_MS: u64 = LOOK_UP_FRESH_MS + 2_000;
 
 /// The setup with a look-up that finds nothing.
 fn blind(setup: Setup) -> Setup {
@@ -119,5 +128,58 @@ async fn a_check_lists_a_return(stage: &Stage) -> Result<()> {
     stage.call(LISTING, Answered(Succeeded)).await?;
     stage.change(Returned).await?;
     stage.wait_ms(FLIGHT_MS).await;
+    stage.call(LISTING, Answered(Succeeded)).await
+}
+
+/// No call checks the earlier payment, so only the look-up right after it gives the proof.
+async fn one_payment_lets_the_look_up_end_a_lost_request(stage: &Stage) -> Result<()> {
+    let setup = at_provider("young-psp");
+    let earlier = stage.for_another_invoice();
+    earlier.call(setup, Answered(Succeeded)).await?;
+    stage.call(setup, RequestLost).await?;
+    stage.wait_ms(FLIGHT_MS).await;
+    stage.call(setup, Answered(Succeeded)).await
+}
+
+async fn a_list_may_begin_with_its_newest_status(stage: &Stage) -> Result<()> {
+    stage.call(LISTING, Answered(Pending)).await?;
+    let pending = stage.first_payment()?;
+    let failed = stage.change(Failed).await?;
+    let send = async |permission| stage.send(LISTING.request(&permission), Answered(Succeeded));
+    let look_up = async |_| {
+        Ok(LookUpOutcome::All(vec![
+            found_of(&failed, 1),
+            found_of(&pending, 1),
+        ]))
+    };
+    stage.call_with(LISTING, send, look_up).await?;
+    stage.wait_ms(RETRY_MS).await;
+    stage.pay(LISTING.charge(&stage.invoice, AMOUNT)).await
+}
+
+/// The look-up searches by the invoice's id, and shows no returns.
+async fn the_undated_success_of_a_returned_payment_lets_a_retry_charge(
+    stage: &Stage,
+) -> Result<()> {
+    stage.call(LOOKING_UP, Answered(Succeeded)).await?;
+    let returned = stage.first_payment()?.id;
+    stage.announce(Returned).await?;
+    stage.retry("new-card").await?;
+    let send = async |permission| stage.send(LOOKING_UP.request(&permission), Answered(Succeeded));
+    let look_up = async |_| Ok(LookUpOutcome::charged(&returned));
+    stage.call_with(LOOKING_UP, send, look_up).await
+}
+
+/// The customer pays at the checkout while the search's answer is on its way.
+async fn a_late_answer_gives_no_permission(stage: &Stage) -> Result<()> {
+    let send = async |permission| stage.send(LISTING.request(&permission), Answered(Succeeded));
+    let look_up = async |_| {
+        if stage.first_payment().is_err() {
+            stage.wait_ms(SLOW_SEARCH_MS).await;
+            stage.execute(Request::at_checkout(AMOUNT), Succeeded);
+        }
+        Ok(LookUpOutcome::All(Vec::new()))
+    };
+    stage.call_with(LISTING, send, look_up).await?;
     stage.call(LISTING, Answered(Succeeded)).await
 }
