@@ -121,6 +121,19 @@ fn a_payment_is_due_once_for_its_check_also_out_of_the_archive() {
 }
 
 #[test]
+fn a_check_is_due_for_the_provider_that_has_made_the_payment() {
+    check_all(
+        "0s  ana changes inv submit of 80 via card    => not before 0 ms; 80 due
+         0s  ana asks inv of 80 looks 1h via bank     => look L.1.inv up first
+         0s  ana answers inv/1 none                   => not before 0 ms
+         0s  ana asks inv of 80 looks 1h via bank     => L.1.inv of 80 within 60000 ms, token 1
+         0s  ana finishes inv/1 charged id P1 token 1 => check L.1.inv; paid by P1
+         1h  due via card                             => none
+         1h  due via bank                             => inv",
+    );
+}
+
+#[test]
 fn an_attempt_at_another_provider_does_not_move_the_invoice() {
     check_all(
         "0s  ana changes inv submit of 80 via card => not before 0 ms; 80 due

@@ -9,7 +9,6 @@ use billing_core::due_queue::{DueInvoices, DueQueue, DueRequest};
 use billing_core::limits::PAGE_MAX;
 use billing_core::release::DUE_INVOICES;
 use billing_core::{InvoiceId, Ledger, Stamp};
-use billing_store::StoreError;
 use tokio::sync::{Notify, watch};
 use tonic::Status;
 
@@ -25,8 +24,6 @@ const FILL_AWAITED: Duration = Duration::from_secs(1);
 /// A fill lets the heartbeats run after this many invoices. A leader that is silent for long loses
 /// its office, and the next one would fill its own queue.
 const FILL_STEP: usize = 100;
-/// The pause after a fill that could not read the archive.
-const FILL_AGAIN_AFTER: Duration = Duration::from_secs(60);
 /// The queue counts in cluster time, and due dates follow the wall clock. So it is filled anew
 /// when that clock has jumped by this much.
 const WALL_JUMP_MS_MAX: u64 = 5_000;
@@ -112,7 +109,7 @@ impl Due {
 
     /// Begins a new queue, and adds the invoices in memory and the archived ones that may need a
     /// check. The log entries that follow meanwhile reach it by themselves.
-    async fn fill(&self, leadership: LeaderId, stamp: Stamp) -> Result<(), StoreError> {
+    async fn fill(&self, leadership: LeaderId, stamp: Stamp) {
         let node = self.node();
         let ledger = {
             let state = node.replica.state();
@@ -127,7 +124,7 @@ impl Due {
         let mut in_memory = ledger.due_calls().peekable();
         while in_memory.peek().is_some() {
             if node.leadership() != Some(leadership) {
-                return Ok(());
+                return;
             }
             let page = in_memory.by_ref().take(FILL_STEP).flatten().collect();
             add(node, leadership, &ledger, page);
@@ -135,19 +132,20 @@ impl Due {
         }
         for numbers in ledger.records_to_check().chunks(FILL_STEP) {
             if node.leadership() != Some(leadership) {
-                return Ok(());
+                return;
             }
-            let records = self
-                .archive
-                .records(numbers.iter().copied().collect())
-                .await?;
+            let records = self.archive.records(numbers.iter().copied().collect());
+            // Records that no node can read must not hold up the other invoices.
+            let records = records.await.unwrap_or_else(|error| {
+                tracing::warn!(%error, "the checks of some archived invoices are not handed out");
+                Default::default()
+            });
             let calls = records
                 .iter()
                 .filter_map(|record| ledger.due_call_of_record(record));
             add(node, leadership, &ledger, calls.collect());
         }
         with_queue(node, leadership, |due| due.is_filled = true);
-        Ok(())
     }
 }
 
@@ -158,10 +156,8 @@ pub(crate) async fn run(due: Arc<Due>) {
         due.wanted.notified().await;
         if let Ok((leadership, stamp)) = leaders_stamp(node)
             && !is_filled(node, leadership, &stamp)
-            && let Err(error) = due.fill(leadership, stamp).await
         {
-            tracing::warn!(%error, "the checks of archived invoices are not handed out");
-            node.env.clock.sleep(FILL_AGAIN_AFTER).await;
+            due.fill(leadership, stamp).await;
         }
         due.filled.send_replace(());
     }

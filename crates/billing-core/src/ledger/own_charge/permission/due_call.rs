@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use billing_leases::Attempt;
 use billing_types::limits::CHECK_AWAITED_MS;
-use billing_types::{OwnChargeState, UnpaidCause, WallTime};
+use billing_types::{OwnChargeState, ProviderId, UnpaidCause, WallTime};
 
 use super::look_up::awaited_attempt;
 use super::proof::time_of_check;
@@ -45,12 +45,12 @@ pub(crate) fn due_call(cx: &Context, invoice: &Invoice) -> Option<DueCall> {
         | OwnChargeState::Cancelled
         | OwnChargeState::NeedsPerson { .. } => {
             let wall = cx.wall_earliest();
-            let time = next_check(cx, invoice)?;
+            let (checker, time) = next_check(cx, invoice)?;
             let wait_ms = wall.ms_until(time.start);
             Some(DueCall {
                 // The end of a miss changes no invoice either.
                 lapses_in_ms: wall.ms_until(time.end).min(wait_ms + CHECK_AWAITED_MS),
-                ..call(Purpose::Check, wait_ms)
+                ..DueCall::new(checker.clone(), Purpose::Check, wait_ms)
             })
         }
         _ => None,
@@ -65,12 +65,18 @@ pub(crate) fn is_troubled(invoice: &Invoice) -> bool {
     cause == Some(UnpaidCause::Temporary) || invoice.attempts().any(was_unknown)
 }
 
+/// Returns the time of the next check, and the attempt's provider, whose look-up alone can make it.
 /// An attempt from before release 9 has no provider, and gets no check.
-fn next_check(cx: &Context, invoice: &Invoice) -> Option<Range<WallTime>> {
+fn next_check<'a>(
+    cx: &Context,
+    invoice: &'a Invoice,
+) -> Option<(&'a Option<ProviderId>, Range<WallTime>)> {
     invoice
         .attempts()
-        .filter(|attempt| attempt.extension.provider.is_some())
-        .filter_map(|attempt| time_of_check(cx, invoice, attempt))
-        .filter(|time| cx.wall_earliest() < time.end)
-        .min_by_key(|time| time.start)
+        .filter_map(|attempt| {
+            let provider = attempt.extension.provider.as_ref()?;
+            Some((provider, time_of_check(cx, invoice, attempt)?))
+        })
+        .filter(|(_, time)| cx.wall_earliest() < time.end)
+        .min_by_key(|(_, time)| time.start)
 }
