@@ -338,6 +338,12 @@ fn a_provider_that_fails_in_part_costs_about_forty_invoices_and_a_healthy_one_is
         println!("row {seed}: {unknown_count} of 400 are unknown");
         assert!(unknown_count <= 40, "row {seed}: {unknown_count}");
         assert!(leader.health().counts.refusals.contains_key("withheld"));
+        // The alert reads this. The provider of the second row has recovered.
+        assert_eq!(
+            leader.health().withheld_since.is_some(),
+            seed != 2,
+            "row {seed}"
+        );
     }
     let (_, leader) = unknown_after_a_run(7, |_, _| (300, 2));
     assert_eq!(leader.health().counts.permissions, 400);

@@ -78,10 +78,13 @@ class Instance:
         self.process = stack.enter_context(subprocess.Popen(command, text=True, **pipes))
         stack.callback(self.process.kill)
         self.is_done = False
+        self.was_paused = False
         self.webhook_url = self._ask(json.dumps(settings))
 
     def work(self) -> None:
-        self.is_done = self._ask("start") == "done"
+        answer = self._ask("start")
+        self.was_paused = answer == "done True"
+        self.is_done = answer.startswith("done")
 
     def _ask(self, line: str) -> str:
         assert self.process.stdout
@@ -146,6 +149,8 @@ def main(run: str, count: int) -> None:
         for instance in instances:
             threading.Thread(target=instance.work, daemon=True).start()
         play(provider, instances)
+    if run == "outage":
+        assert any(instance.was_paused for instance in instances), "the provider was never paused"
     judge(provider, totals)
     statuses = Counter(one.status for all in provider.books.values() for one in all)
     print(f"the books agree: {dict(statuses)}, and {len(listed())} invoices need a person")

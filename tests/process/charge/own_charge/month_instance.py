@@ -1,8 +1,8 @@
 """One instance of the application of `month.py`. It follows docs/clients/own-charge.md.
 
 It reads its settings as a line of JSON, prints the URL of its webhook handler, and starts at the
-next line. It calls for each invoice until that is paid or needs a person, prints "done", and
-handles webhooks until its input ends.
+next line. It calls for each invoice until that is paid or needs a person, prints "done" and
+whether it has met a pause, and handles webhooks until its input ends.
 """
 
 import json
@@ -24,6 +24,7 @@ PAUSE_BETWEEN_ROUNDS = 0.3
 
 settings = json.loads(input())
 client = billingd.Client(os.environ["BILLINGCTL_ENDPOINTS"], timeout=100)
+reasons: set[billingd.ChargeReason] = set()
 
 
 def status_of(payment: Any) -> Any:
@@ -90,6 +91,7 @@ def is_open(invoice_id: str) -> bool:
         )
     except OSError:
         return True
+    reasons.add(result.state.reason)
     return not result.is_paid and result.state.reason is not billingd.ChargeReason.NEEDS_PERSON
 
 
@@ -102,5 +104,5 @@ with ThreadPoolExecutor(THREADS) as pool:
         still_open = list(pool.map(is_open, invoices))
         invoices = [name for name, is_left in zip(invoices, still_open, strict=True) if is_left]
         time.sleep(PAUSE_BETWEEN_ROUNDS)
-print("done", flush=True)
+print("done", billingd.ChargeReason.PAUSED in reasons, flush=True)
 sys.stdin.read()

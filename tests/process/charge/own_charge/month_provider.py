@@ -41,8 +41,8 @@ class Fate(enum.Enum):
     ALWAYS_FAILS = enum.auto()
     REPLY_IS_LOST = enum.auto()
     GOES_BACK = enum.auto()
-    # An invoice with one of these two meets the outage at its first request, so after its first
-    # look-up. The outage lasts until `INVOICES_IN_OUTAGE` have met it.
+    # With these two, the run begins with an outage, which ends when `INVOICES_IN_OUTAGE` have sent
+    # a request. The fate says whether such a request charges.
     CHARGED_IN_OUTAGE = enum.auto()
     DROPPED_IN_OUTAGE = enum.auto()
 

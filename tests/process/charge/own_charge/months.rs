@@ -66,6 +66,6 @@ async fn debits_with_keys() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs Python"]
-async fn an_outage_of_200_invoices_needs_no_person() -> Result<()> {
+async fn an_outage_pauses_a_run_of_200_invoices_and_needs_no_person() -> Result<()> {
     check("outage", 200).await
 }
