@@ -270,7 +270,7 @@ export class Client {
    */
   retryOwnInvoice(
     invoiceId: Id,
-    options: CallOptions & { retryId: Id; amountMinor?: Amount | undefined },
+    options: CallOptions & { retryId: Id; amountMinor?: Amount },
   ): Promise<OwnInvoice>;
   /** Records money that the customer has paid another way. */
   recordOwnTransfer(invoiceId: Id, options: EntryOptions): Promise<OwnInvoice>;

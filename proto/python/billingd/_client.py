@@ -520,7 +520,7 @@ class Client:
         return await asyncio.to_thread(self.cancel_own_invoice, invoice_id, reason=reason)
 
     def retry_own_invoice(
-        self, invoice_id: str, *, retry_id: str, amount_minor: int | None = None
+        self, invoice_id: str, *, retry_id: str, amount_minor: int | EllipsisType = ...
     ) -> OwnInvoice:
         """Allows new attempts after a final decline or a return, and ends the wait after another
         decline. Changes nothing in any other state, or while the look-ups are in question.
@@ -531,14 +531,14 @@ class Client:
             `Refused` unless it is the whole open sum, and only a higher total has caused it.
         """
         fields: dict[str, Any] = {"retry_id": required_id("retry_id", retry_id)}
-        if amount_minor is None:
+        if amount_minor is ...:
             return self._invoice_after("RetryOwnInvoice", invoice_id, fields)
         checked_amount("amount_minor", amount_minor)
         fields["amount_minor"] = amount_minor
         return self._invoice_after("RetryOwnInvoiceWithAmount", invoice_id, fields)
 
     async def retry_own_invoice_async(
-        self, invoice_id: str, *, retry_id: str, amount_minor: int | None = None
+        self, invoice_id: str, *, retry_id: str, amount_minor: int | EllipsisType = ...
     ) -> OwnInvoice:
         """As `retry_own_invoice`, without blocking the event loop."""
         return await asyncio.to_thread(

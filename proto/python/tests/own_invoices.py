@@ -60,6 +60,7 @@ class Versions(Charging):
         self.charge(total_minor=5400, version=2)
         retry = self.client.retry_own_invoice
         self.assertRaises(ValueError, retry, self.name, retry_id="fee", amount_minor=0)
+        self.assertRaises(TypeError, retry, self.name, retry_id="fee", amount_minor=None)
         self.assertRaises(billingd.Refused, retry, self.name, retry_id="fee", amount_minor=400)
         awaited = self.client.retry_own_invoice_async(self.name, retry_id="fee", amount_minor=500)
         self.assertEqual(asyncio.run(awaited).due_minor, 500)

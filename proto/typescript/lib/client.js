@@ -275,6 +275,10 @@ class Client {
       amountMinor: optional(check.amount),
       signal: check.signal,
     });
+    // A plain retry would also charge money that a bank has returned.
+    if (amountMinor === undefined && Object.hasOwn(Object(options), "amountMinor")) {
+      throw new TypeError("amountMinor has no value: pass an integer, or leave the option out");
+    }
     const fields = { retry_id: retryId, amount_minor: amountMinor };
     return this.#invoiceAfter("charges/retry-own-invoice", invoiceId, fields, signal);
   }

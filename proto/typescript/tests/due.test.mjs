@@ -120,6 +120,8 @@ test("a retry with an amount makes a late fee due", async () => {
   await client.chargeOnce(id, { ...PAYS, version: 1 });
   const raised = { ...DEBT, totalMinor: 5400, version: 2 };
   await client.submitOwnInvoice(id, raised);
+  const noFee = JSON.parse('{ "retryId": "fee", "amountMinor": null }');
+  await assert.rejects(client.retryOwnInvoice(id, noFee), /amountMinor has no value/);
   await client.retryOwnInvoice(id, { retryId: "fee", amountMinor: 500 });
   let amount = 0;
   const send = (/** @type {import("billingd").Permission} */ { amountMinor }) => {

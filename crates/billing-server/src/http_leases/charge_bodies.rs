@@ -35,7 +35,9 @@ pub struct BeginRequest {
     #[schema(minimum = 1)]
     amount_minor: Option<i64>,
     /// In place of `amount_minor`: the total, less the transfers and credit notes that your own code
-    /// has booked. The permission is for the amount due, if that is no more.
+    /// has booked. The permission is for the amount due, if that is no more. Null is refused.
+    #[schema(nullable = false)]
+    #[serde(default, deserialize_with = "numbers::stated")]
     at_most_minor: Option<i64>,
     /// Names this process for people, who may have to check that it has stopped. With a `token`, the
     /// lease's holder counts instead.

@@ -90,8 +90,9 @@ struct RetryOwnInvoiceRequest {
     #[schema(value_type = String, example = "card_2")]
     retry_id: Value,
     /// Makes this amount due on a paid invoice, such as a late fee. It must be the whole open sum, and
-    /// only a higher total may have caused it.
-    #[schema(minimum = 1)]
+    /// only a higher total may have caused it. Null is refused.
+    #[schema(minimum = 1, nullable = false)]
+    #[serde(default, deserialize_with = "numbers::stated")]
     amount_minor: Option<i64>,
 }
 

@@ -32,6 +32,11 @@ pub fn whole<'de, D: Deserializer<'de>>(from: D) -> Result<Option<i64>, D::Error
     }
 }
 
+/// Reads a sum whose absence has a meaning. Refuses null, which may be a database's missing value.
+pub fn stated<'de, D: Deserializer<'de>>(from: D) -> Result<Option<i64>, D::Error> {
+    i64::deserialize(from).map(Some)
+}
+
 /// Reads an optional time in milliseconds, and drops its fraction.
 pub fn milliseconds<'de, D: Deserializer<'de>>(from: D) -> Result<Option<i64>, D::Error> {
     match any(from)? {

@@ -84,6 +84,15 @@ async fn a_submitted_invoice_is_due_and_so_is_its_late_fee() -> Result<()> {
     submit(4_900, 1).await?;
     assert_eq!(collect(4_900, 1).await?, 4_900);
     assert_eq!(submit(5_400, 2).await?["needs_person"], true);
+    let no_fee = json!({"invoice_id": "inv", "retry_id": "fee-1", "amount_minor": null});
+    let refused = post(node, "retry-own-invoice", &no_fee).await?;
+    problem(&refused, 400, "invalid_request")?;
+    let no_bound = with(begin("unbounded", "ana"), "at_most_minor", Value::Null);
+    problem(
+        &post(node, "begin", &no_bound).await?,
+        400,
+        "invalid_request",
+    )?;
     let fee = json!({"retry_id": "fee-1", "amount_minor": 500});
     assert_eq!(
         invoice_after(node, "retry-own-invoice", fee).await?["needs_person"],
