@@ -2,11 +2,16 @@
 //! web UI share. The node decides what counts as an outage, or as most charges.
 
 use billing_proto::v1::{GetCollectionReportResponse, LostEntries, MissedPayments, ProviderHealth};
-use billing_types::limits::{ALL_PROVIDERS, LOOK_UP_FRESH_MS};
+use billing_types::limits::{ALL_PROVIDERS, DAY_MS, LOOK_UP_FRESH_MS};
 use prost_types::Timestamp;
 
 use crate::audience::Audience;
 use crate::text::{clean, in_quotes, quoted, span};
+
+/// Fewer unknown outcomes are part of a normal run. `alerts.yml` has the same number.
+const MANY_UNKNOWN: u64 = 10;
+/// Longer than a monthly export needs. `alerts.yml` has the same time.
+const NEWS_MISSING_MS_MAX: u64 = 35 * DAY_MS;
 
 /// A way in which charging can be broken although no single invoice needs a person.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +20,7 @@ pub enum Trouble {
     Withheld,
     /// Most recent charges at a provider have failed.
     Failing,
-    /// No application has called for the period that the operator has set.
+    /// No application has called for the period of `--silence-max`.
     Silent,
     /// A provider's look-up has left a ticket before a permission unanswered, and has answered no
     /// other since.
@@ -24,16 +29,22 @@ pub enum Trouble {
     Missed,
     /// A look-up has found a payment under a reference that the ledger had not issued.
     LostEntries,
+    /// Many outcomes have been unknown for an hour.
+    ManyUnknown,
+    /// Invoices get paid, but no webhook and no export arrives.
+    NoNews,
 }
 
 impl Trouble {
-    pub const ALL: [Trouble; 6] = [
+    pub const ALL: [Trouble; 8] = [
         Trouble::Withheld,
         Trouble::Failing,
         Trouble::Silent,
         Trouble::Unanswered,
         Trouble::Missed,
         Trouble::LostEntries,
+        Trouble::ManyUnknown,
+        Trouble::NoNews,
     ];
 
     /// Returns the name of the doctor's check. Programs select it, so it never changes.
@@ -45,6 +56,8 @@ impl Trouble {
             Trouble::Unanswered => "unanswered",
             Trouble::Missed => "missed",
             Trouble::LostEntries => "lost",
+            Trouble::ManyUnknown => "unknown",
+            Trouble::NoNews => "webhooks",
         }
     }
 
@@ -100,6 +113,23 @@ impl Trouble {
                 "Transfers and cancellations that you have entered may be missing too, so those \
                  invoices could be charged. Tell your operator at once."
             }
+            (Trouble::ManyUnknown, Audience::Operator) => {
+                "read the errors of send in the application's log, and keep the application calling; \
+                 charge nobody by hand; to list them: billingctl charge list --in-doubt"
+            }
+            (Trouble::ManyUnknown, Audience::Clerk) => {
+                "These customers may or may not have paid. Tell your operator, and charge nobody by \
+                 hand."
+            }
+            (Trouble::NoNews, Audience::Operator) => {
+                "check that the provider's webhooks reach report_payment, also those of successful \
+                 payments; then record an export of the time without them: billingctl charge resolve \
+                 --file FILE"
+            }
+            (Trouble::NoNews, Audience::Clerk) => {
+                "An invoice may show as paid although a bank has taken the money back. Tell your \
+                 operator."
+            }
         }
     }
 }
@@ -113,6 +143,8 @@ pub struct Charging {
     silent_ms: u64,
     missed_payments: Vec<MissedPayments>,
     lost_entries: Option<LostEntries>,
+    long_unknown: u64,
+    news_missing_ms: u64,
     age_ms: u64,
 }
 
@@ -126,6 +158,8 @@ impl Charging {
             silent_ms: report.silent_ms.saturating_add(age_ms),
             missed_payments: report.missed_payments.clone(),
             lost_entries: report.lost_entries.clone(),
+            long_unknown: report.groups.iter().map(|group| group.long_unknown).sum(),
+            news_missing_ms: report.news_missing_ms,
             age_ms,
         }
     }
@@ -135,7 +169,7 @@ impl Charging {
         self.last_call_at.is_some() || self.silence_max_ms.is_some() || !self.providers.is_empty()
     }
 
-    /// The node's `--silence-max`.
+    /// The node's `--silence-max`, if it is in force.
     pub fn silence_max_ms(&self) -> Option<u64> {
         self.silence_max_ms
     }
@@ -173,9 +207,12 @@ impl Charging {
                 .iter()
                 .map(|lost| &lost.invoice_id)
                 .collect(),
-            Trouble::Withheld | Trouble::Failing | Trouble::Silent | Trouble::Unanswered => {
-                Vec::new()
-            }
+            Trouble::Withheld
+            | Trouble::Failing
+            | Trouble::Silent
+            | Trouble::Unanswered
+            | Trouble::ManyUnknown
+            | Trouble::NoNews => Vec::new(),
         }
     }
 
@@ -231,6 +268,16 @@ impl Charging {
                     )
                 })
                 .collect(),
+            Trouble::ManyUnknown if self.long_unknown >= MANY_UNKNOWN => vec![format!(
+                "the outcomes of {} charges have been unknown for an hour or more",
+                self.long_unknown
+            )],
+            Trouble::NoNews if self.news_missing_ms >= NEWS_MISSING_MS_MAX => vec![format!(
+                "invoices get paid, but no webhook and no export has reported a payment or a return \
+                 for {} days, so billingd cannot see returns",
+                self.news_missing_ms / DAY_MS
+            )],
+            Trouble::ManyUnknown | Trouble::NoNews => Vec::new(),
         }
     }
 

@@ -13,11 +13,14 @@ use crate::node::Node;
 
 /// The invoices that a group names.
 const OLDEST_MAX: usize = 5;
+/// A look-up or a repeat settles most unknown outcomes long before this time.
+const LONG_UNKNOWN_MS: u64 = 3_600_000;
 
 #[derive(Default)]
 struct Group<'a> {
     count: u64,
     awaiting_customer: u64,
+    long_unknown: u64,
     due: BTreeMap<Currency, u64>,
     due_in_question: BTreeMap<Currency, u64>,
     oldest: BTreeSet<(Option<WallTime>, &'a InvoiceId)>,
@@ -49,6 +52,7 @@ pub(crate) fn add_own_charges(report: &mut v1::GetCollectionReportResponse, node
     report.last_call_at = own.last_begin_at.map(timestamp);
     report.silent_ms = millis(own.silent);
     report.silence_max_ms = own.silence_max.map_or(0, millis);
+    report.news_missing_ms = millis(own.news_missing);
     for provider in own.providers {
         let health = provider.health;
         let (unanswered_invoice_id, unanswered_ms) = provider
@@ -94,6 +98,12 @@ impl<'a> Group<'a> {
         {
             self.awaiting_customer += 1;
         }
+        if found
+            .unknown_since
+            .is_some_and(|since| since.ms_until(now) >= LONG_UNKNOWN_MS)
+        {
+            self.long_unknown += 1;
+        }
         if let Some(currency) = found.currency.filter(|_| found.due > 0) {
             let sum = self.due.entry(currency).or_default();
             *sum = sum.saturating_add(found.due);
@@ -122,6 +132,7 @@ impl<'a> Group<'a> {
         group.reason = reason.map_or(0, WireEnum::number);
         group.count = self.count;
         group.awaiting_customer = self.awaiting_customer;
+        group.long_unknown = self.long_unknown;
         group.due = self.due.into_iter().map(amount_due).collect();
         group.due_in_question = self.due_in_question.into_iter().map(amount_due).collect();
         group.oldest_due_at = self.oldest.iter().find_map(|(at, _)| *at).map(timestamp);

@@ -23,7 +23,7 @@ use crate::exit::Fatal;
 use crate::http::Http;
 use crate::join::{self, JoinArgs};
 use crate::memory;
-use crate::node::{BootstrapConfig, EndReason, FailStop, Node, NodeConfig};
+use crate::node::{BootstrapConfig, EndReason, FailStop, Node, NodeConfig, SilenceMax};
 use crate::open_files;
 use crate::raft::Peer;
 use crate::recorded_address::recorded_address;
@@ -150,7 +150,7 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
         leader_timeout: settings.leader_timeout_in_force(),
         snapshot_every: settings.snapshot_every,
         memory_max: memory::limit(settings.memory_max),
-        silence_max: settings.silence_max,
+        silence_max: settings.silence_max.unwrap_or(SilenceMax::Default),
         ..NodeConfig::new(settings.node_id, members)
     };
     // Reading a large snapshot takes a while. Nothing was changed if a signal comes meanwhile.

@@ -11,6 +11,7 @@ use billing_core::LedgerId;
 use clap::{Args, Command, value_parser};
 
 use crate::address::{HttpListen, Peer, host_and_port};
+use crate::node::SilenceMax;
 use crate::telemetry::{self, LogFormat};
 use crate::tls::TlsSettings;
 
@@ -130,10 +131,10 @@ pub struct Settings {
     pub memory_max: Option<u64>,
 
     /// The longest time without a call of charge_once that is normal for your application, such as
-    /// 26h or 32d. After it, an alert, the doctor and the web UI say that it is silent
-    #[arg(long, value_name = "DURATION", env = "BILLINGD_SILENCE_MAX",
-          value_parser = duration(Duration::from_secs(1), SILENCE_MAX))]
-    pub silence_max: Option<Duration>,
+    /// 26h, or `off`. After it, an alert, the doctor and the web UI say that it is silent. Default:
+    /// 35d, from the first call on
+    #[arg(long, value_name = "DURATION", env = "BILLINGD_SILENCE_MAX", value_parser = silence_max)]
+    pub silence_max: Option<SilenceMax>,
 
     /// Threads that serve calls, up to 64. On two cores, more than one is slower
     #[arg(long, value_name = "THREADS", env = "BILLINGD_WORKER_THREADS", default_value = "1",
@@ -205,6 +206,15 @@ fn node_id(text: &str) -> Result<u64, String> {
         Ok(id) => Ok(id),
         Err(error) => Err(format!("`{text}`: {error}")),
     }
+}
+
+fn silence_max(text: &str) -> Result<SilenceMax, String> {
+    if text == "off" {
+        return Ok(SilenceMax::Off);
+    }
+    duration(Duration::from_secs(1), SILENCE_MAX)(text)
+        .map(SilenceMax::Set)
+        .map_err(|error| format!("{error}; `off` switches the alert off"))
 }
 
 fn log_filter(text: &str) -> Result<String, String> {

@@ -61,6 +61,8 @@ pub enum Addition {
     LowerRequests,
     /// An application's invoice that lacks a payment method needs a person before its first attempt.
     MissingMethods,
+    /// The ledger stores when it has last got news about a payment, and the first payment since.
+    NewsTimes,
     /// The state of an own invoice says when to call again, and whether a person is needed.
     NextCalls,
     /// An own invoice has one sum, and a version's total counts at once.
@@ -107,7 +109,7 @@ impl Addition {
             Self::ChangedDebtsWait | Self::DeferredQuestions => OWN_PAYMENTS,
             Self::LateReturns | Self::OwnPayments => OWN_PAYMENTS,
             Self::KeptPayments | Self::LateDeclines | Self::StoredOwners => DEBTS,
-            Self::DueInvoices => DUE_INVOICES,
+            Self::DueInvoices | Self::NewsTimes => DUE_INVOICES,
             Self::Events => EVENTS,
             Self::FailedIds => FAILED_IDS,
             Self::LaterNews => LATER_NEWS,

@@ -250,6 +250,8 @@ pub struct Unfinished<'a> {
     pub due_at: Option<WallTime>,
     /// Set if it needs a person only because its customer must act: when that wait has begun.
     pub awaits_customer_since: Option<WallTime>,
+    /// Set if an own attempt has neither an outcome nor a pending payment: since when.
+    pub unknown_since: Option<WallTime>,
 }
 
 impl<'a> Unfinished<'a> {
@@ -265,6 +267,7 @@ impl<'a> Unfinished<'a> {
             is_due_in_question: false,
             due_at: None,
             awaits_customer_since: None,
+            unknown_since: None,
         }
     }
 }

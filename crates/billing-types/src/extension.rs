@@ -313,6 +313,10 @@ extension! {
         lost_entries: Box<LostEntries> = 22, since 9;
         /// The number of the first archived record of each recent day, the oldest first.
         archive_days: Vec<(WallTime, u64)> = 23, since 9;
+        /// When a webhook or an export has last reported a payment, a return or a reversal.
+        last_news_at: WallTime = 30, since 9;
+        /// When the first own attempt has paid since that news, or without any.
+        paid_without_news_at: WallTime = 31, since 9;
     }
 }
 

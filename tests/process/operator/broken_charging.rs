@@ -44,7 +44,7 @@ fn unknown() -> ChargeOutcome {
 }
 
 /// The doctor's checks when it calls only this node, one a line, as `LEVEL NAME SAID`.
-fn doctor(cluster: &Cluster, node: usize) -> Result<String> {
+pub fn doctor(cluster: &Cluster, node: usize) -> Result<String> {
     let mut doctor = Command::new(binary("billingctl")?);
     doctor.args([
         "--endpoints",
@@ -168,16 +168,37 @@ async fn silence_is_noticed_although_the_ledger_does_not_change() -> Result<()> 
 }
 
 #[tokio::test]
-async fn only_a_user_of_own_charges_is_told_to_set_the_period() -> Result<()> {
+async fn the_default_period_counts_from_the_first_call() -> Result<()> {
     let test = Office::with_http(1).await?;
     let cluster = &test.cluster;
     assert!(!doctor(cluster, 1)?.contains("--silence-max"));
     call(cluster, "inv-1", "", ChargeOutcome::charged("pay_1")).await?;
     let by_doctor = [
         "ok calls the last call to charge was at 2",
-        "--silence-max is not set",
+        "--silence-max is 35d",
     ];
     let page = expect(cluster, 1, "The last call to charge was at 2", &by_doctor).await?;
     assert!(page.contains(ALL_IS_WELL), "{page}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_period_can_be_switched_off() -> Result<()> {
+    let test = Office::with_options(|options| {
+        options.http = true;
+        options.flags.push("--silence-max=off".to_owned());
+    })
+    .await?;
+    let cluster = &test.cluster;
+    call(cluster, "inv-1", "", ChargeOutcome::charged("pay_1")).await?;
+    expect(
+        cluster,
+        1,
+        ALL_IS_WELL,
+        &["ok calls", "no --silence-max is in force"],
+    )
+    .await?;
+    let metrics = get(&cluster.http_address(1), "/metrics").await?;
+    assert!(!metrics.contains("billingd_application_silence_max_seconds"));
     Ok(())
 }

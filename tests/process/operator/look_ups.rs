@@ -18,13 +18,13 @@ use crate::office::{Office, ctl};
 use crate::shared::needs::page;
 
 /// An application with a look-up, whose time in flight is over at once.
-struct Shop {
+pub struct Shop {
     node: String,
     provider: &'static str,
 }
 
 impl Shop {
-    fn new(cluster: &Cluster, provider: &'static str) -> Self {
+    pub fn new(cluster: &Cluster, provider: &'static str) -> Self {
         let node = cluster.http_address(1);
         Self { node, provider }
     }
@@ -72,7 +72,7 @@ impl Shop {
     }
 
     /// Answers the next ticket with a payment under its key, and returns the state.
-    async fn find_payment(&self, id: &str) -> Result<Value> {
+    pub async fn find_payment(&self, id: &str) -> Result<Value> {
         let asked = self.ticket(id).await?;
         let payment = json!({"payment_id": format!("pay_{id}"), "reference": asked["key"],
             "status": "succeeded"});
@@ -80,7 +80,7 @@ impl Shop {
     }
 
     /// Makes the first attempt, which has this outcome.
-    async fn send(&self, id: &str, outcome: &str) -> Result<()> {
+    pub async fn send(&self, id: &str, outcome: &str) -> Result<()> {
         self.find_nothing(id).await?;
         let granted = self.begin(id).await?;
         let mut report =

@@ -5,6 +5,7 @@ mod changed_ids;
 mod clerk;
 mod corrections;
 mod debts;
+mod default_alerts;
 mod dev;
 mod doctor;
 mod entries;

@@ -29,6 +29,7 @@ mod leases;
 mod look_up_first;
 mod look_ups;
 mod lost_changes;
+mod monitoring;
 mod months;
 mod next_calls;
 mod objects;

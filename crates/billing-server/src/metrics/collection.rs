@@ -77,6 +77,12 @@ impl CollectionCounts {
                 .filter(|reason| reason.awaits_customer())
                 .map(awaiting),
         );
+        let long_unknown: u64 = count.groups.iter().map(|group| group.long_unknown).sum();
+        scrape.gauge(
+            "billingd_outcomes_long_unknown",
+            "Own attempts whose outcome has been unknown for an hour or more",
+            long_unknown as f64,
+        );
         scrape.gauge(
             "billingd_findings_without_invoice",
             "Open findings of reconciliations that no invoice of the ledger shows",

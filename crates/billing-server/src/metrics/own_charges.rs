@@ -55,6 +55,11 @@ pub(super) fn add(scrape: &mut Scrape, node: &Node) {
         "Time since that Begin, or without one since the node's start",
         own.silent.as_secs_f64(),
     );
+    scrape.gauge(
+        "billingd_payment_news_missing_seconds",
+        "Time since the last webhook or export, or 0 unless a payment has waited two days for one",
+        own.news_missing.as_secs_f64(),
+    );
     if let Some(max) = own.silence_max {
         scrape.gauge(
             "billingd_application_silence_max_seconds",

@@ -37,8 +37,7 @@ pub struct NodeConfig {
     pub audit_kept: u32,
     /// The memory in bytes above which the leader refuses new invoices. `None`: no limit.
     pub memory_max: Option<u64>,
-    /// The time without a Begin after which the application counts as silent. `None`: never.
-    pub silence_max: Option<Duration>,
+    pub silence_max: SilenceMax,
     /// The pause between two background checks for damage. `None`: the node makes none.
     pub scrub_every: Option<Duration>,
     /// How long a start asks other nodes for a snapshot if its own are damaged. Zero: it fails.
@@ -67,11 +66,33 @@ impl NodeConfig {
             settled_kept: billing_core::limits::SETTLED_KEPT_MAX,
             audit_kept: billing_core::limits::AUDIT_RECORDS_KEPT,
             memory_max: None,
-            silence_max: None,
+            silence_max: SilenceMax::Default,
             scrub_every: Some(Duration::from_mins(10)),
             lost_snapshot_patience: Duration::from_secs(30),
             offload: Offload::Thread,
             call_timeout: CALL_TIMEOUT,
+        }
+    }
+}
+
+/// The time without a Begin after which the application counts as silent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SilenceMax {
+    /// Longer than a monthly run needs. It counts only from the first Begin on, because a cluster
+    /// may serve leases or workers alone.
+    Default,
+    /// The operator expects calls, so this also counts before the first.
+    Set(Duration),
+    Off,
+}
+
+impl SilenceMax {
+    /// Returns the period, or None if no silence counts.
+    pub(crate) fn in_force(self, was_called: bool) -> Option<Duration> {
+        match self {
+            SilenceMax::Default => was_called.then_some(Duration::from_hours(35 * 24)),
+            SilenceMax::Set(period) => Some(period),
+            SilenceMax::Off => None,
         }
     }
 }

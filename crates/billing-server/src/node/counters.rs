@@ -45,7 +45,10 @@ pub(crate) struct OwnCharges {
     pub last_begin_at: Option<WallTime>,
     /// Since the last Begin, or without one since the node's start.
     pub silent: Duration,
+    /// None: no period is in force.
     pub silence_max: Option<Duration>,
+    /// Since the last webhook or export. Zero unless one is overdue.
+    pub news_missing: Duration,
 }
 
 /// What a node has seen lately of one provider.
@@ -142,6 +145,7 @@ impl Node {
         let last_begin_at = ledger.last_begin_at();
         let providers = node.replica.providers.lock();
         let silent_since = last_begin_at.unwrap_or(node.started_at);
+        let news_missing_since = ledger.news_missing_since(wall).unwrap_or(wall);
         OwnCharges {
             providers: providers
                 .health(wall)
@@ -155,7 +159,8 @@ impl Node {
             lost_entries: ledger.lost_entries().cloned(),
             last_begin_at,
             silent: Duration::from_millis(silent_since.ms_until(wall)),
-            silence_max: node.config.silence_max,
+            silence_max: node.config.silence_max.in_force(last_begin_at.is_some()),
+            news_missing: Duration::from_millis(news_missing_since.ms_until(wall)),
         }
     }
 

@@ -41,7 +41,7 @@ pub use crate::raft::bounds::{BATCH_BYTES_MAX, NODE_CONNECTIONS_MAX};
 pub use crate::raft::error::CallError;
 pub use crate::raft::fail_stop::{EndReason, FailStop};
 pub use crate::raft::{bounds, error};
-pub use config::{BootstrapConfig, NodeConfig};
+pub use config::{BootstrapConfig, NodeConfig, SilenceMax};
 #[cfg(feature = "program")]
 pub(crate) use counters::OwnCharges;
 pub use disk::damage::Damage;

@@ -27,17 +27,19 @@ fn check(charging: &Charging, trouble: Trouble) -> Check {
         Trouble::Unanswered => "no permission waits for a look-up that does not answer".to_owned(),
         Trouble::Missed => "no look-up misses a payment".to_owned(),
         Trouble::LostEntries => "no look-up has shown that the ledger has lost entries".to_owned(),
+        Trouble::ManyUnknown => "fewer than ten outcomes have been unknown for an hour".to_owned(),
+        Trouble::NoNews => "no webhook or export is overdue".to_owned(),
     };
     found.check(trouble.key(), ok)
 }
 
-/// A cluster without `--silence-max` is healthy, so the hint to set it is no warning.
+/// An operator may switch `--silence-max` off, so the hint about that is no warning.
 fn calls(charging: &Charging) -> String {
     let last_call = charging.last_call(|at| moment(&time(at)));
     match charging.silence_max_ms() {
         Some(ms) => format!("{last_call}; --silence-max is {}", span(ms)),
         None => format!(
-            "{last_call}; --silence-max is not set, so no alert tells you if the calls stop"
+            "{last_call}; no --silence-max is in force, so no alert tells you if the calls stop"
         ),
     }
 }

@@ -300,7 +300,7 @@ tests:
         eval_time: 21m
         exp_samples: []
 
-  - name: silence alerts once after the period that the operator has set, and ends with a call
+  - name: silence alerts once after its period, unless that is off, and ends with a call
     interval: 1m
     input_series:
       - series: billingd_applied_index{ledger="ill", instance="1"}
@@ -325,9 +325,9 @@ tests:
         values: 800+0x30
       - series: billingd_application_silent_seconds{ledger="ok", instance="2"}
         values: 9000+60x30
-      - series: billingd_applied_index{ledger="unset", instance="1"}
+      - series: billingd_applied_index{ledger="off", instance="1"}
         values: 50+0x30
-      - series: billingd_application_silent_seconds{ledger="unset", instance="1"}
+      - series: billingd_application_silent_seconds{ledger="off", instance="1"}
         values: 9000000+60x30
     promql_expr_test:
       - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
@@ -337,6 +337,84 @@ tests:
         eval_time: 11m
         exp_samples:
           - { labels: '{alertname="BillingdApplicationSilent", ledger="ill"}', value: 1 }
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
+
+  - name: ten outcomes that stay unknown alert, also while a node restarts, and nine do not
+    interval: 1m
+    input_series:
+      - series: billingd_applied_index{ledger="ill", instance="1"}
+        values: 50+0x9 stale _x3 50+0x16
+      - series: billingd_outcomes_long_unknown{ledger="ill", instance="1"}
+        values: 9+0x4 10+0x4 stale _x3 10+0x5 9+0x10
+      - series: billingd_applied_index{ledger="ill", instance="2"}
+        values: 50+0x30
+      - series: billingd_outcomes_long_unknown{ledger="ill", instance="2"}
+        values: 9+0x4 10+0x4 10+0x3 10+0x5 9+0x10
+      - series: billingd_applied_index{ledger="ok", instance="1"}
+        values: 900+0x30
+      - series: billingd_outcomes_long_unknown{ledger="ok", instance="1"}
+        values: 9+0x30
+      - series: billingd_applied_index{ledger="ok", instance="2"}
+        values: 800+0x30
+      - series: billingd_outcomes_long_unknown{ledger="ok", instance="2"}
+        values: 40+0x30
+    promql_expr_test:
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: []
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="BillingdManyOutcomesUnknown", ledger="ill"}', value: 1 }
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - { labels: '{alertname="BillingdManyOutcomesUnknown", ledger="ill"}', value: 1 }
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="BillingdManyOutcomesUnknown", ledger="ill"}', value: 1 }
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
+
+  - name: 35 days without a webhook or an export alert, also while a node restarts, until one arrives
+    interval: 1m
+    input_series:
+      - series: billingd_applied_index{ledger="ill", instance="1"}
+        values: 50+0x9 stale _x3 50+0x16
+      - series: billingd_payment_news_missing_seconds{ledger="ill", instance="1"}
+        values: 3023700+60x4 3024000+60x4 stale _x3 3024540+60x5 0+0x10
+      - series: billingd_applied_index{ledger="ill", instance="2"}
+        values: 50+0x30
+      - series: billingd_payment_news_missing_seconds{ledger="ill", instance="2"}
+        values: 3023700+60x4 3024000+60x4 3024000+0x3 3024540+60x5 0+0x10
+      - series: billingd_applied_index{ledger="ok", instance="1"}
+        values: 900+0x30
+      - series: billingd_payment_news_missing_seconds{ledger="ok", instance="1"}
+        values: 3020000+60x30
+      - series: billingd_applied_index{ledger="ok", instance="2"}
+        values: 800+0x30
+      - series: billingd_payment_news_missing_seconds{ledger="ok", instance="2"}
+        values: 9000000+60x30
+    promql_expr_test:
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: []
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="BillingdNoPaymentNews", ledger="ill"}', value: 1 }
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - { labels: '{alertname="BillingdNoPaymentNews", ledger="ill"}', value: 1 }
+      - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="BillingdNoPaymentNews", ledger="ill"}', value: 1 }
       - expr: count by (alertname, ledger, provider) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: []

@@ -169,7 +169,8 @@ groups:
             new attempts.
           runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdchargesfailing
 
-      # Only a node with --silence-max has the second metric.
+      # A node lacks the second metric while its --silence-max is off, and by default before the
+      # first call.
       - alert: BillingdApplicationSilent
         expr: |
           max by (ledger) (billingd_application_silent_seconds
@@ -183,6 +184,35 @@ groups:
             Check that your charge job runs, and read its log. billingd cannot list the invoices
             that it has never seen.
           runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdapplicationsilent
+
+      # BillingdInvoicesInDoubt leaves out the attempts that wait for their look-up. This rule does not.
+      - alert: BillingdManyOutcomesUnknown
+        expr: |
+          max by (ledger) (billingd_outcomes_long_unknown
+            and on (ledger, instance) ledger_instance:billingd_applied_index:top) >= 10
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: The outcomes of {{ $value }} charges have been unknown for an hour or more.
+          description: >-
+            Read the errors of `send` in your application's log, and keep the application calling.
+            `billingctl charge list --in-doubt` lists them. Charge nobody by hand.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdmanyoutcomesunknown
+
+      - alert: BillingdNoPaymentNews
+        expr: |
+          max by (ledger) (billingd_payment_news_missing_seconds
+            and on (ledger, instance) ledger_instance:billingd_applied_index:top) >= 35 * 86400
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: >-
+            Invoices get paid, but no webhook and no export has arrived for
+            {{ $value | humanizeDuration }}.
+          description: >-
+            billingd cannot see returns and chargebacks. Check that your provider's webhooks reach
+            `report_payment`, and give an export of that time to `billingctl charge resolve --file`.
+          runbook_url: file:///usr/share/doc/billingd/docs/reference/alerts.md#billingdnopaymentnews
 
       # Each answer sets the metric back, so a busy run keeps it near 0. After five minutes, an
       # answer would be too old for a permission. Any node counts, because one that has restarted may

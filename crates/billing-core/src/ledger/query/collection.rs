@@ -14,7 +14,8 @@ use super::reads::scan;
 use crate::ledger::Ledger;
 use crate::ledger::apply::has_news;
 use crate::ledger::collection::{
-    asks_about_version, awaits_customer_since, case_of, open_matter, running_workers,
+    asks_about_version, attempted_or_due_at, awaits_customer_since, case_of, open_matter,
+    running_workers,
 };
 use crate::ledger::record::Invoice;
 use crate::ledger::worker::awaits_new_method;
@@ -35,6 +36,7 @@ impl Ledger {
             unfinished.is_due_in_question = self.are_sums_in_question(invoice);
             unfinished.currency = invoice.currency();
             unfinished.due_at = invoice.submission.as_ref().map(|debt| debt.due_at);
+            unfinished.unknown_since = unknown_since(invoice);
             Some(unfinished)
         })
     }
@@ -125,4 +127,16 @@ impl Ledger {
             matches(invoice).then(|| self.view(invoice))
         })
     }
+}
+
+/// Returns since when the outcome of the invoice's own attempt has been unknown. A repeat of its key
+/// does not restart that time, unless the earlier holder had sent nothing.
+fn unknown_since(invoice: &Invoice) -> Option<WallTime> {
+    let attempt = invoice.unresolved_attempt()?;
+    if attempt.own().is_none() || invoice.awaited_payment().is_some() {
+        return None;
+    }
+    let is_first_request = attempt.has_had_other_holders() && !attempt.taken_over;
+    let began_at = attempt.began_at().filter(|_| !is_first_request);
+    began_at.or_else(|| attempted_or_due_at(invoice))
 }

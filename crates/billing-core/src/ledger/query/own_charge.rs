@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use billing_types::event_view::EventInvoiceView;
+use billing_types::limits::DAY_MS;
 use billing_types::own_charge::BeginRefusal;
 use billing_types::{
     BeginOwnCharge, EntryKind, FactKind, FencingToken, IdempotencyKey, InvoiceId, LookUpProof,
@@ -19,7 +20,20 @@ use crate::ledger::tables::{SearchKey, unpack};
 use crate::payment_check::{HeldPayment, UncheckedPayments};
 use crate::providers::Candidate;
 
+/// The time in which a webhook or a daily export is expected to follow a payment.
+const NEWS_EXPECTED_WITHIN_MS: u64 = 2 * DAY_MS;
+
 impl Ledger {
+    /// Returns since when no webhook and no export has arrived. If none ever has, that is the first
+    /// own payment. None: none is overdue, because no invoice was paid since the last one, or only
+    /// in the two days before `now`.
+    #[must_use]
+    pub fn news_missing_since(&self, now: WallTime) -> Option<WallTime> {
+        let paid_at = self.cx.extension.paid_without_news_at?;
+        let since = self.cx.extension.last_news_at.unwrap_or(paid_at);
+        (paid_at.ms_until(now) >= NEWS_EXPECTED_WITHIN_MS).then_some(since)
+    }
+
     /// Returns when an application has last called Begin, for any invoice.
     #[must_use]
     pub fn last_begin_at(&self) -> Option<WallTime> {

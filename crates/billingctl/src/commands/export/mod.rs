@@ -24,7 +24,7 @@ use jiff::{Timestamp, ZonedDateTime};
 use self::{
     ledger::{Known, Period, lacking_payments, unknown_attempt},
     matching::{Owner, Payment, match_payments},
-    news::Step,
+    news::{RECORDED, Step},
     period::Verdict,
     report::{Item, Outcome, Report},
 };
@@ -257,6 +257,7 @@ impl Plan {
     fn of_lines(payments: &[Payment<'_>], now: Timestamp) -> Plan {
         let mut items = Vec::new();
         let mut all_news: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut has_repeat = false;
         let no_invoice = InvoiceFacts::default();
         let item_of = |line: &ExportLine, state: &InvoiceFacts| Item {
             line: Some(line.line),
@@ -300,6 +301,12 @@ impl Plan {
                         let note =
                             Message::new("it is not pending, so its failure ends nothing", "");
                         (Outcome::Unchanged, note, Some(news))
+                    }
+                    // One repeat tells the cluster that exports arrive, even if they have no news.
+                    Step::Repeat(news) => {
+                        let first = (!has_repeat).then_some(news);
+                        has_repeat = true;
+                        (Outcome::Unchanged, Message::new(RECORDED, ""), first)
                     }
                     Step::Skip(note) => (Outcome::Unchanged, Message::new(note, ""), None),
                     Step::Refuse(message) => (Outcome::Refused, message, None),

@@ -30,13 +30,15 @@ pub enum Step {
     Send(PaymentNews, String),
     /// The failure of a payment that is not pending. The ledger only remembers it.
     Remember(PaymentNews),
+    /// A success that the ledger has, and that changes no sum and no status if it is sent again.
+    Repeat(PaymentNews),
     /// The text says why the line is no news.
     Skip(String),
     Refuse(Message),
 }
 
 const UNRECORDED: &str = "the ledger could not record it, and a person is asked";
-const RECORDED: &str = "recorded before";
+pub const RECORDED: &str = "recorded before";
 /// The ledger keeps an assumed date that is in the same quarter of an hour as the provider's.
 const QUARTER_HOUR_MS: i64 = 900_000;
 
@@ -318,9 +320,20 @@ impl<'a> Planner<'a> {
                 self.dated(news, line),
                 "its date replaces one that billingd has assumed",
             )
+        } else if self.is_plain_payment() {
+            Step::Repeat(self.dated(news, line))
         } else {
             Step::Skip(RECORDED.to_owned())
         }
+    }
+
+    /// Whether a program has recorded the payment under this id, and nothing has happened to it since.
+    fn is_plain_payment(&self) -> bool {
+        let is_plain =
+            |entry: &EntryFacts| entry.id.as_str() == self.id && !entry.is_typed && !entry.doubtful;
+        self.held().is_some_and(is_plain)
+            && self.backs.is_empty()
+            && self.lines.iter().all(|line| line.status.is_of_payment())
     }
 
     /// Names a refunded or disputed sum in a column of the payment's line, unless the file's other

@@ -8,6 +8,7 @@
 //! - `second_ids.rs` joins two ids of one payment, and `dates.rs` replaces assumed dates.
 //! - `questions.rs` asks a person about a payment, and `answers.rs` takes the answers.
 //! - `tracked.rs` keeps the payments that the journal does not have.
+//! - `news_times.rs` notes when news arrives, for monitoring.
 
 pub(super) mod answers;
 pub(super) mod crossed_news;
@@ -16,6 +17,7 @@ pub(super) mod early_news;
 pub(super) mod life_cycle;
 mod money_back;
 pub(super) mod news;
+mod news_times;
 pub(super) mod outcome;
 pub(super) mod pending;
 pub(super) mod questions;

@@ -12,6 +12,7 @@ use super::answers::note_unrecorded_news;
 use super::dates::replace_assumed_date;
 use super::early_news::keep_early_news;
 use super::life_cycle::record_status;
+use super::news_times::note_news;
 use super::pending::note_pending_currency;
 use super::questions::question_payment;
 use super::refund_purposes::{explain_by_purpose, note_purpose};
@@ -52,6 +53,7 @@ pub(crate) fn report_payment(
         }
         Some(_) | None => record_news(cx, invoice, news, day, None)?,
     }
+    note_news(cx, news);
     Ok(own_reply(cx, invoice))
 }
 

@@ -7,6 +7,7 @@ use billing_types::{
     Reference, Rejection, WallTime,
 };
 
+use super::news_times::note_new_payment;
 use super::questions::{has_other_sum, is_second_id_in_question, question_payment};
 use super::second_ids::doubt_twin_of_returned;
 use super::tracked::{attempt_of, loss_of, unnamed_payment_of};
@@ -46,7 +47,11 @@ pub(crate) fn record_attempts_payment(
         && is_new
         && (has_unclaimed_payment(invoice)
             || (cx.has(Addition::UnnamedPayments) && has_lost_payment_of(invoice, number)));
+    let is_known = !is_new || invoice.has_charge(&charged.reference);
     record_doubted_money_in(cx, invoice, posting_of(cx, &record), Some(keyed), doubt)?;
+    if !is_known {
+        note_new_payment(cx);
+    }
     let contradicted = match before {
         None => {
             invoice.change().slot.adopt_lost_attempt(number);
