@@ -141,7 +141,7 @@ pub struct Settings {
           value_parser = value_parser!(u32).range(1..=64))]
     pub worker_threads: u32,
 
-    /// Log level on stderr: error, warn, info, debug or trace, or one for each module as in
+    /// Log level on stderr: error, warn, info, debug or trace. Levels of modules may follow, as in
     /// `info,billing_server=debug`
     #[arg(long, value_name = "FILTER", env = "BILLINGD_LOG", default_value = "info", value_parser = log_filter)]
     pub log: String,
@@ -218,7 +218,8 @@ fn silence_max(text: &str) -> Result<SilenceMax, String> {
 }
 
 fn log_filter(text: &str) -> Result<String, String> {
-    telemetry::filter(text).map(|_| text.to_owned())
+    telemetry::filter(text)?;
+    billing_settings::log_filter(text)
 }
 
 /// Reads a duration such as `250ms` that is neither below `min` nor above `max`.

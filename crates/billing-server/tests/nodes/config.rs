@@ -108,6 +108,8 @@ fn an_error_in_the_file_is_refused_with_its_line() {
          peers = ['2=here'] => line 3 & ID=CLIENTS/NODES
          peers = []         => line 3 & this node, 1, is not among them
          ledger_id = 'a.b'  => line 3 & ledger_id
+         log = 'warning'    => line 3 & log & no level
+         log = ''           => line 3 & log & no level
          calls_max = 0      => line 3 & calls_max & 1..=1000000",
     );
     check_refusals(
@@ -141,6 +143,9 @@ fn a_wrong_setting_is_refused_with_its_name_and_a_remedy() {
          --heartbeat soon                           => heartbeat & 250ms
          --calls-max 0                              => --calls-max & 1..=
          --log !!                                   => --log & info
+         --log warning                              => --log & no level & error, warn, info
+         --log billing_server=debug                 => --log & no level
+         --log info,h2=loud                         => --log & info
          --no-prior-charges                         => --bootstrap
          --bootstrap --ledger-id a.b                => ledger & letters, digits
          --election-timeout-min 300ms => election_timeout_min & --election-timeout-min & twice the heartbeat

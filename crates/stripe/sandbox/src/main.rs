@@ -136,7 +136,8 @@ struct Args {
         long,
         env = "BILLING_SANDBOX_LOG",
         default_value = "info",
-        value_name = "FILTER"
+        value_name = "FILTER",
+        value_parser = billing_settings::log_filter
     )]
     log: String,
 

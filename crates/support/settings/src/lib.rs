@@ -7,6 +7,7 @@
 #![warn(missing_docs)]
 
 mod help;
+mod log_filter;
 
 use std::any::TypeId;
 use std::collections::BTreeMap;
@@ -23,6 +24,7 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use toml::Spanned;
 
 pub use help::with_short_help;
+pub use log_filter::log_filter;
 
 /// The flag that names the file. It has a variable, and no key.
 const CONFIG_FLAG: &str = "config";

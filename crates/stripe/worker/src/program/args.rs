@@ -84,7 +84,8 @@ pub struct Args {
         long,
         env = "BILLING_WORKER_LOG",
         default_value = "info",
-        value_name = "FILTER"
+        value_name = "FILTER",
+        value_parser = billing_settings::log_filter
     )]
     pub log: String,
     /// Send traces to this OpenTelemetry collector over gRPC, such as http://127.0.0.1:4317.
