@@ -132,6 +132,25 @@ fn a_scheduled_backup_creates_its_folder_for_the_owner_alone() {
     assert_eq!(mode & 0o777, 0o700);
 }
 
+#[test]
+fn old_backups_are_deleted_whether_or_not_they_are_compressed() {
+    for flag in ["", " --compress"] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let files = [
+            "demo-20200101T020000Z.backup.gz",
+            "demo-20200102T020000Z.backup",
+            "demo-20200103T020000Z.backup.gz",
+        ]
+        .map(|name| folder.path().join(name));
+        for file in &files {
+            fs::write(file, "an older backup").expect("a file");
+        }
+        let command = format!("cluster backup --dir DIR --keep 2{flag}");
+        check(&Script::three_nodes(), folder.path(), &command, 0, "");
+        assert_eq!(files.map(|file| file.exists()), [false, false, true]);
+    }
+}
+
 /// A cluster whose backups have a header and a last log entry from so many days in the future.
 fn days_ahead(header: u64, entry: u64) -> Script {
     Script {

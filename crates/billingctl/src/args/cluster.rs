@@ -233,7 +233,8 @@ pub struct Backup {
     /// Creates the folder. Needs a leader, so that the backup is current.
     #[arg(long, value_name = "DIR", conflicts_with = "out")]
     pub dir: Option<PathBuf>,
-    /// After a successful backup, delete all but the newest COUNT backups of this ledger in --dir.
+    /// After a successful backup, delete all but the newest COUNT backups of this ledger in --dir,
+    /// compressed or not.
     #[arg(long, value_name = "COUNT", conflicts_with = "out")]
     pub keep: Option<NonZeroUsize>,
     /// Compress the backup with gzip. In --dir, its name then ends in .gz.

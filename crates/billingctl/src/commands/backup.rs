@@ -130,7 +130,7 @@ async fn into_folder(
             let what = format!("wrote {}, but cannot delete: {error}", out.display());
             Problem::failed(what, "delete old backups by hand")
         };
-        for old in folder.outdated(keep, compress).map_err(failed)? {
+        for old in folder.outdated(keep).map_err(failed)? {
             fs::remove_file(&old).map_err(failed)?;
             context.say(&format!("deleted {}", old.display()));
         }

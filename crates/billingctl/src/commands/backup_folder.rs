@@ -60,10 +60,9 @@ impl<'a> BackupFolder<'a> {
 
     /// Lists the files, finished or not, that are older than the newest `keep` finished backups. A
     /// name from the future does not count, so a wrong clock cannot make the new backup outdated.
-    /// Compressed files count only with `compress`: otherwise the operator has made them.
-    pub fn outdated(&self, keep: NonZeroUsize, compress: bool) -> io::Result<Vec<PathBuf>> {
-        let mut names = self.names_up_to(&format!("{}{GZIP}", self.new_name))?;
-        names.retain(|name| compress || !name.ends_with(GZIP));
+    /// Plain and compressed files count alike, because an operator may switch between them.
+    pub fn outdated(&self, keep: NonZeroUsize) -> io::Result<Vec<PathBuf>> {
+        let names = self.names_up_to(&format!("{}{GZIP}", self.new_name))?;
         let oldest_kept = names
             .iter()
             .filter(|name| !name.ends_with(UNFINISHED))
@@ -137,9 +136,8 @@ mod tests {
         }
         assert_eq!(folder.new_file(false), dir.path().join(kept[2]));
         let outdated = outdated.map(|name| dir.path().join(name));
-        assert_eq!(folder.outdated(2.try_into()?, true)?, outdated);
-        assert!(folder.outdated(4.try_into()?, true)?.is_empty());
-        assert!(folder.outdated(2.try_into()?, false)?.is_empty());
+        assert_eq!(folder.outdated(2.try_into()?)?, outdated);
+        assert!(folder.outdated(4.try_into()?)?.is_empty());
         Ok(())
     }
 
