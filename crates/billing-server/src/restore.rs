@@ -246,8 +246,7 @@ fn open_backup(path: &Path) -> Result<File, Fatal> {
 }
 
 /// Writes a backup of `old` to a file without a name, on the disk of the new folder. So the data of
-/// a surviving node gets the checks of a backup. That of the clock cannot fail, because the same
-/// clock dates the file.
+/// a surviving node gets the checks of a backup, also that of the clock.
 async fn back_up(old: &OldFolder, new_folder: &Path, env: &Env) -> Result<File, Fatal> {
     check_is_free(new_folder)?;
     let file = fs::create_dir_all(new_folder)

@@ -10,7 +10,8 @@ use billing_testkit::harness::steps::{
     back_up, billingctl, command, run_in, start_cluster, start_in,
 };
 use billing_testkit::harness::{
-    Cluster, ClusterOptions, Finished, Signal, TIMEOUT, free_ports, invoice, invoices, wait_until,
+    Cluster, ClusterOptions, Finished, Signal, TIMEOUT, faketime, free_ports, invoice, invoices,
+    run, wait_until,
 };
 
 const EXIT_DAMAGED: i32 = 4;
@@ -70,6 +71,34 @@ async fn a_single_voter_goes_on_without_its_standby_which_catches_up_by_itself()
     cluster.wait_until_caught_up(standby).await?;
     wait_for_lag(&cluster, |lag| lag < Duration::from_secs(1)).await?;
     cluster.stop().await
+}
+
+#[tokio::test]
+#[ignore = "needs libfaketime"]
+async fn a_restore_refuses_a_clock_that_is_behind_its_backup_or_its_old_folder() -> Result<()> {
+    let library = faketime();
+    let is_present = billing_testkit::require("libfaketime", library.is_some());
+    let (true, Some(library)) = (is_present, library) else {
+        return Ok(());
+    };
+    let (folder, mut lost) = start_cluster(3, &[]).await?;
+    back_up(&lost).await?;
+    lost.wait_until_caught_up(1).await?;
+    lost.stop().await?;
+    for source in ["backup", "--old-data-dir node-1"] {
+        let node = addresses(&lost, 1);
+        let mut restore = command(&format!(
+            "billingd restore --alone {source} --data-dir new/node-1 {node}"
+        ))?;
+        restore
+            .current_dir(&folder)
+            .env("LD_PRELOAD", &library)
+            .env("FAKETIME", "-1h")
+            .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+        run(&mut restore)?.expect(2, &["later than this machine's clock"])?;
+    }
+    restore_alone(&lost, 1, "")?.expect(0, &["node 1 of 1"])?;
+    Ok(())
 }
 
 #[test]

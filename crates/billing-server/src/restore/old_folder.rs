@@ -66,8 +66,8 @@ impl OldFolder {
         &self.disk.identity
     }
 
-    /// Applies the log to the snapshot, and writes the result as a backup that was made at `now`.
-    /// Fails if the archive lacks records. The records that the log archives stay in memory.
+    /// Applies the log to the snapshot, and writes the result as a backup that was made at `now`,
+    /// but not before its last entry. Fails if the archive lacks records. The records that the log archives stay in memory.
     pub async fn back_up(&self, to: impl Write, now: WallTime) -> Result<(), SnapshotError> {
         let mut ledger = match &self.snapshot {
             Some(newest) => {
@@ -109,7 +109,7 @@ impl OldFolder {
             ledger_id: ledger_id.unwrap_or_default(),
             applied_index: self.last.map_or(0, |last| last.index),
             cluster_time_ms: ledger.now().0,
-            wall_time: Some(convert::timestamp(now)),
+            wall_time: Some(convert::timestamp(now.max(ledger.wall()))),
             node_id: self.identity().node,
             version: billing_env::VERSION.to_owned(),
             state_hash: ledger.state_hash().to_vec(),
