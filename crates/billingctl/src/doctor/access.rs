@@ -19,7 +19,9 @@ pub type Answers = BTreeMap<u64, Result<GetAccessResponse, String>>;
 /// The answers without the unknown ones.
 type Known<'a> = BTreeMap<u64, &'a GetAccessResponse>;
 
-/// Warns if the nodes differ, or if a node does not tell. `None`: no node is known to check roles.
+/// Fails if the tokens differ, because a revoked one may still work. Only warns if the CAs differ,
+/// as they do while one is replaced, or if a node does not tell. `None`: no node is known to check
+/// roles.
 pub fn check(answers: &Answers) -> Option<Check> {
     let known: Known<'_> = answers
         .iter()
@@ -43,7 +45,7 @@ pub fn check(answers: &Answers) -> Option<Check> {
         }
     }
     if let Some(difference) = token_difference(&known) {
-        found.warn(format!("the tokens differ: {difference}"), COPY_TOKENS);
+        found.fail(format!("the tokens differ: {difference}"), COPY_TOKENS);
     }
     let authorities = nodes_by_item(&known, |answer| {
         let name = |der: &Vec<u8>| format!("CA {}", fingerprint(der));
@@ -108,6 +110,26 @@ mod tests {
         GetAccessResponse {
             roles_checked,
             ..Default::default()
+        }
+    }
+
+    #[test]
+    fn different_tokens_fail_and_different_authorities_warn() {
+        let other_tokens = GetAccessResponse {
+            tokens_digest: "other".to_owned(),
+            ..answer(true)
+        };
+        let other_authorities = GetAccessResponse {
+            authorities: vec![vec![1]],
+            ..answer(true)
+        };
+        for (second, level) in [
+            (answer(true), Level::Ok),
+            (other_tokens, Level::Fail),
+            (other_authorities, Level::Warn),
+        ] {
+            let found = check(&Answers::from([(1, Ok(answer(true))), (2, Ok(second))])).unwrap();
+            assert_eq!(found.level, level, "{found:?}");
         }
     }
 

@@ -74,13 +74,13 @@ async fn doctor_names_a_token_and_a_ca_that_only_the_standby_still_accepts() -> 
         "2$ {FIRST_START} {JOIN} => 0
          1$ billingctl token revoke --hashes {TOKENS} --name cy; cp setup/ca.crt {CA} => 0"
     ))?;
-    let differ = "billingctl doctor | grep 'the tokens differ.*the CAs differ'";
+    let differ = "(billingctl doctor || true) | grep 'the tokens differ.*the CAs differ'";
     site.eventually(0, differ).await?;
     let reader = "billingctl --token-file setup/prometheus.token doctor";
     site.check(&format!(
-        "desk$ billingctl doctor => 0 => WARN  access => of cy (clerk) only on node 2
-         desk$ {reader} => 0 => the tokens differ: digest => only on node 1
-         desk$ ! {reader} | grep clerk => 0
+        "desk$ billingctl doctor => 1 => FAIL  access => of cy (clerk) only on node 2
+         desk$ {reader} => 1 => the tokens differ: digest => only on node 1
+         desk$ ! ({reader} || true) | grep clerk => 0
          desk$ mkdir kept; cp 2/etc/billingd/tokens 2/etc/billingd/ca.crt kept => 0
          desk$ billingctl cluster fetch-access --dir kept => 0 => the nodes differ => of cy
          desk$ cmp kept/tokens 1/etc/billingd/tokens; cmp kept/ca.crt setup/ca.crt => 0"
