@@ -33,7 +33,8 @@ use crate::settings::Settings;
 const PORT_OFFSET: u16 = 1_000;
 /// A node whose runtime runs no task for this long is not ready.
 const STALL_MAX: Duration = Duration::from_secs(2);
-/// Requests that may wait for a lease at the same time.
+/// Requests that may wait for a lease at the same time. As many again may wait for events or due
+/// invoices.
 const WAITS_MAX: usize = 128;
 const PAGE_IS_OFF: &str = "This node runs with --insecure, so it serves only /livez, /readyz and /metrics.\n\
     To get the page, and leases and charges over HTTP, start it with --http-listen HOST:PORT. \
@@ -101,7 +102,8 @@ impl Http {
                 );
             }
         }
-        // A wait holds a connection and a call. Half of each stay free for other requests.
+        // A wait holds a connection and a call. Waits for leases get half of each at most, and reads
+        // that wait a quarter, so the rest stays free for other requests.
         let half = (fit.for_requests / 2).min(settings.calls_max as usize / 2);
         Ok(Http {
             server,
@@ -111,6 +113,7 @@ impl Http {
             limits: http_leases::Limits {
                 requests_max: fit.for_requests,
                 waits_max: half.min(WAITS_MAX),
+                waiting_reads_max: half.div_ceil(2).min(WAITS_MAX),
             },
             insecure: settings.insecure && tls.is_none(),
             started,

@@ -42,6 +42,14 @@ pub struct ClientLimits {
     pub search_time_max: Duration,
 }
 
+impl ClientLimits {
+    /// How many calls may wait for a lease. Each holds a call, and may hold a connection of its own.
+    /// Half of both stay free for charges, releases and readers.
+    fn lease_waiters_max(self) -> usize {
+        self.calls_max.min(self.connections_max).div_ceil(2)
+    }
+}
+
 impl Default for ClientLimits {
     fn default() -> Self {
         ClientLimits {
@@ -109,8 +117,13 @@ impl Serving {
         let searches = Searches::new(env.clock.clone(), limits.search_time_max);
         let readiness = watch::Sender::new(Err(STARTING));
         let access = roles.access;
-        let mut routes =
-            services::routes(&backend, searches, readiness.subscribe(), access.clone());
+        let mut routes = services::routes(
+            &backend,
+            searches,
+            readiness.subscribe(),
+            access.clone(),
+            limits.lease_waiters_max(),
+        );
         let health = Health::add_to(&mut routes)
             .await
             .map_err(io::Error::other)?;

@@ -14,7 +14,7 @@ use utoipa_axum::routes;
 
 use super::charge_bodies::{provider, zero_if_unset};
 use super::json::{self, JsonBody};
-use super::problem::{Code, Problem};
+use super::problem::Problem;
 use super::services::{HttpCaller, Services};
 
 /// Returns the route with its description.
@@ -66,9 +66,9 @@ async fn get_due_invoices(
         wait_ms: body.wait_ms.unwrap_or(0),
     };
     let wait = Duration::from_millis(request.wait_ms);
-    let permit = (!wait.is_zero()).then(|| caller.begin_wait()).transpose();
-    let why = "too many requests wait at this node: try another one";
-    let _permit = permit.map_err(|_| Problem::full(Code::Unavailable, why))?;
+    let _permit = (!wait.is_zero())
+        .then(|| caller.begin_waiting_read())
+        .transpose()?;
     extra_time.allow(wait);
     let mut invoices = caller.own_invoices();
     let call = invoices.get_due_invoices(caller.request(request));

@@ -40,9 +40,9 @@ async fn read_events(
     let request: v1::ReadEventsRequest =
         caller.convert("ReadEvents", EventQuery(query.unwrap_or_default()))?;
     let wait = Duration::from_millis(request.wait_ms);
-    let permit = (!wait.is_zero()).then(|| caller.begin_wait()).transpose();
-    let why = "too many requests wait at this node: try another one";
-    let _permit = permit.map_err(|_| Problem::full(Code::Unavailable, why))?;
+    let _permit = (!wait.is_zero())
+        .then(|| caller.begin_waiting_read())
+        .transpose()?;
     extra_time.allow(wait);
     let mut events = caller.events();
     let call = events.read_events(caller.request(request));

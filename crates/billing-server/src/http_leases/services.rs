@@ -1,5 +1,5 @@
 //! Calls the node's gRPC services in this process, in the name of one HTTP caller. Bounds the
-//! requests in progress, and those that wait for a lease.
+//! requests in progress, and those that wait.
 
 use std::sync::Arc;
 
@@ -36,6 +36,7 @@ struct SharedServices {
     requests: Semaphore,
     new_work: Semaphore,
     waits: Semaphore,
+    waiting_reads: Semaphore,
 }
 
 /// How many requests a node works on at the same time.
@@ -46,6 +47,8 @@ pub struct Limits {
     pub requests_max: usize,
     /// Those of them that wait for a lease.
     pub waits_max: usize,
+    /// Those of them that wait for events or due invoices.
+    pub waiting_reads_max: usize,
 }
 
 impl Limits {
@@ -66,6 +69,7 @@ impl Services {
             requests: Semaphore::new(limits.requests_max),
             new_work: Semaphore::new(limits.new_work_max()),
             waits: Semaphore::new(limits.waits_max),
+            waiting_reads: Semaphore::new(limits.waiting_reads_max),
         }))
     }
 }
@@ -187,8 +191,16 @@ impl HttpCaller {
         self.response(call).await
     }
 
-    /// Counts this request as a wait until the permit is dropped. Fails with status 429 at the
-    /// limit.
+    /// Counts this request as a read that waits, until the permit is dropped. Fails with status 503
+    /// at the limit.
+    pub fn begin_waiting_read(&self) -> Result<SemaphorePermit<'_>, Problem> {
+        let why = "too many requests wait at this node: try another one";
+        let permit = self.services.waiting_reads.try_acquire();
+        permit.map_err(|_| Problem::full(Code::Unavailable, why))
+    }
+
+    /// Counts this request as a wait for a lease until the permit is dropped. Fails with status 429
+    /// at the limit.
     pub fn begin_wait(&self) -> Result<SemaphorePermit<'_>, Problem> {
         self.services.waits.try_acquire().map_err(|_| {
             let max = self.services.limits.waits_max;

@@ -4,9 +4,11 @@ use std::sync::OnceLock;
 
 use billing_core::HolderId;
 use billing_proto::convert::value_or_none;
+use billing_proto::status::{item_error, queue_full};
 use billing_proto::v1::lease_service_server::LeaseService;
-use billing_proto::{Failure, status::item_error, v1};
+use billing_proto::{Failure, v1};
 use futures::{StreamExt, stream};
+use tokio::sync::SemaphorePermit;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -29,9 +31,16 @@ impl LeaseService for Services {
     command_calls! {
         open_session(OpenSessionRequest);
         close_session(CloseSessionRequest);
-        acquire_lease(AcquireLeaseRequest);
         release_lease(ReleaseLeaseRequest);
         renew_lease(RenewLeaseRequest);
+    }
+
+    async fn acquire_lease(
+        &self,
+        request: Request<v1::AcquireLeaseRequest>,
+    ) -> Result<Response<v1::AcquireLeaseResponse>, Status> {
+        let _permit = self.begin_wait(std::slice::from_ref(request.get_ref()))?;
+        self.backend.call(request).await
     }
 
     type KeepAliveStream = KeepAlives;
@@ -59,6 +68,7 @@ impl LeaseService for Services {
         request: Request<v1::AcquireLeasesRequest>,
     ) -> Result<Response<v1::AcquireLeasesResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
+        let _permit = self.begin_wait(&request.items)?;
         let response = batch::acquire(&self.backend, &Caller::new(&extensions), request).await?;
         Ok(Response::new(response))
     }
@@ -134,6 +144,21 @@ impl LeaseService for Services {
             self.backend.clone(),
             request,
         )))
+    }
+}
+
+impl Services {
+    /// Counts a call as a waiter until the permit is dropped, if any of its acquires may wait. Fails
+    /// with RESOURCE_EXHAUSTED at the limit.
+    fn begin_wait(
+        &self,
+        acquires: &[v1::AcquireLeaseRequest],
+    ) -> Result<Option<SemaphorePermit<'_>>, Status> {
+        if acquires.iter().all(|acquire| acquire.wait_ms == 0) {
+            return Ok(None);
+        }
+        let full = |_| queue_full("calls that wait for a lease", self.lease_waiters_max);
+        self.lease_waiters.try_acquire().map(Some).map_err(full)
     }
 }
 

@@ -70,6 +70,7 @@ pub fn routes(
     searches: Searches,
     readiness: Receiver<Readiness>,
     access: Option<Arc<Access>>,
+    lease_waiters_max: usize,
 ) -> RoutesBuilder {
     let services = Arc::new(state::Services {
         backend: backend.clone(),
@@ -80,6 +81,8 @@ pub fn routes(
         workers: Default::default(),
         due_waiters: Semaphore::new(due::DUE_WAITERS_MAX),
         event_waiters: Semaphore::new(event::EVENT_WAITERS_MAX),
+        lease_waiters: Semaphore::new(lease_waiters_max),
+        lease_waiters_max,
     });
     billing_rpc::client_routes(billing_rpc::ClientServices {
         leases: services.clone(),

@@ -26,4 +26,7 @@ pub struct Services {
     pub event_waiters: Semaphore,
     /// Likewise for due invoices.
     pub due_waiters: Semaphore,
+    /// Likewise for leases. A pipeline is one call however many of its requests wait, so it needs none.
+    pub lease_waiters: Semaphore,
+    pub lease_waiters_max: usize,
 }

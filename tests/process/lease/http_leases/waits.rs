@@ -7,12 +7,12 @@ use billing_client::{AcquireOptions, SessionOptions};
 use billing_testkit::harness::scrape::{get, value};
 use billing_testkit::harness::{TIMEOUT, wait_until};
 use billing_testkit::http::Response;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
-use super::{acquire, call, held, lease_on, post, problem, request, start, with};
+use super::{acquire, begin, call, charges, held, lease_on, post, problem, request, start, with};
 
 fn waiting(holder: &str) -> Value {
     with(acquire("job", holder), "wait_ms", 300_000)
@@ -99,6 +99,10 @@ async fn check_limit(flags: &[&str], count: u32, max: u32) -> Result<()> {
     for path in ["/livez", "/readyz", "/"] {
         get(node, path).await?;
     }
+    get(node, "/v1/events?wait_ms=1").await?;
+    let due = json!({"wait_ms": 1});
+    charges::post(node, "get-due-invoices", &due).await?.ok()?;
+    charges::permission(node, &begin("inv-1", "ana")).await?;
     call(node, "renew", &held(&lease)).await?;
     call(node, "acquire", &acquire("other", "ana")).await?;
     call(node, "release", &held(&lease)).await?;
@@ -116,7 +120,7 @@ async fn waits_leave_connections_for_probes_renewals_and_releases() -> Result<()
 }
 
 #[tokio::test]
-async fn waits_leave_calls_for_renewals_and_releases() -> Result<()> {
+async fn waits_leave_calls_for_charges_readers_renewals_and_releases() -> Result<()> {
     check_limit(&["--calls-max", "8"], 12, 4).await
 }
 

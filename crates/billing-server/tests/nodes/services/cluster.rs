@@ -255,6 +255,39 @@ async fn one_call_too_many_is_refused_at_once_and_health_still_answers() -> Resu
 }
 
 #[tokio::test]
+async fn waiters_for_a_lease_leave_half_of_the_calls_to_others() -> Result<()> {
+    let cluster = Cluster::with_limits(1, |limits| limits.calls_max = 4).await?;
+    let held = cluster.leased(1, "job", "ana").await?;
+    let wait = || super::calls::acquire_waiting("job", "ben");
+    let first = cluster.queued(1, "job", "ben").await?;
+    let second = cluster.acquiring(1, wait());
+    cluster.until_waiters("job", 2).await?;
+
+    let mut leases = cluster.leases(1);
+    let full = "more than 2 calls that wait for a lease";
+    failed(
+        leases.acquire_lease(wait()).await,
+        Code::ResourceExhausted,
+        full,
+    );
+    let batch = super::calls::batch(vec![acquire("free", "ben"), wait()]);
+    failed(
+        leases.acquire_leases(batch).await,
+        Code::ResourceExhausted,
+        full,
+    );
+    cluster.leased(1, "free", "eve").await?;
+
+    assert!(cluster.released(1, &held).await?);
+    first.await??;
+    let third = cluster.acquiring(1, wait());
+    cluster.until_waiters("job", 2).await?;
+    second.abort();
+    third.abort();
+    cluster.stop_all().await
+}
+
+#[tokio::test]
 async fn a_call_that_outlasts_the_grace_is_cut_off_and_the_node_ends() -> Result<()> {
     let mut cluster = Cluster::start(1).await?;
     let (requests, stream) = tokio::sync::mpsc::channel(1);
