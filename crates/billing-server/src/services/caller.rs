@@ -32,7 +32,10 @@ impl Caller {
     /// Reads who the caller is from the extensions of its request.
     pub fn new(extensions: &Extensions) -> Caller {
         Caller {
-            address: extensions.get::<Origin>().map(|origin| origin.address.ip()),
+            // A listener on `[::]` sees an IPv4 caller as `::ffff:a.b.c.d`.
+            address: extensions
+                .get::<Origin>()
+                .map(|origin| origin.address.ip().to_canonical()),
             principal: extensions.get().cloned(),
             usual: OnceLock::new(),
             seen: extensions.get().cloned().map(Box::new),
@@ -104,6 +107,16 @@ fn joined(name: &str, address: Option<IpAddr>, [open, close]: [&str; 2]) -> Acto
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_ipv4_caller_of_an_ipv6_listener_keeps_its_address() -> Result<(), std::net::AddrParseError>
+    {
+        let address: std::net::SocketAddr = "[::ffff:127.0.0.1]:5000".parse()?;
+        let mut extensions = Extensions::default();
+        extensions.insert(Origin::from(address));
+        assert_eq!(actor("ana", &extensions).as_str(), "ana@127.0.0.1");
+        Ok(())
+    }
 
     #[test]
     fn a_long_name_is_cut_and_the_address_kept() {

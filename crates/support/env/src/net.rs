@@ -1,8 +1,10 @@
 //! Connections between processes, as byte streams.
 
-use std::{io, net::SocketAddr};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use futures::future::BoxFuture;
+use rustix::io::Errno;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// A connected byte stream.
@@ -63,11 +65,22 @@ impl Net for RealNet {
 
 /// Like `TcpListener::bind`, whose backlog of 128 would make most connections of a burst wait a
 /// second or more for the retransmission of their SYN.
+///
+/// On Linux, `[::]` also accepts IPv4, unless `net.ipv6.bindv6only` is set. Under a kernel without
+/// IPv6 it stands for `0.0.0.0`, so that one setting fits every machine.
 fn listen_at(address: SocketAddr) -> io::Result<tokio::net::TcpListener> {
     const BACKLOG: u32 = 4_096;
     let socket = match address {
         SocketAddr::V4(_) => tokio::net::TcpSocket::new_v4()?,
-        SocketAddr::V6(_) => tokio::net::TcpSocket::new_v6()?,
+        SocketAddr::V6(_) => match tokio::net::TcpSocket::new_v6() {
+            Err(error)
+                if address.ip().is_unspecified()
+                    && Errno::from_io_error(&error) == Some(Errno::AFNOSUPPORT) =>
+            {
+                return listen_at((Ipv4Addr::UNSPECIFIED, address.port()).into());
+            }
+            socket => socket?,
+        },
     };
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;

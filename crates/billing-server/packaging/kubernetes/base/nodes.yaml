@@ -78,9 +78,10 @@ spec:
               value: "1=billingd-0.$(DOMAIN):7101/billingd-0.$(DOMAIN):7201,\
                 2=billingd-1.$(DOMAIN):7101/billingd-1.$(DOMAIN):7201,\
                 3=billingd-2.$(DOMAIN):7101/billingd-2.$(DOMAIN):7201"
-            - { name: BILLINGD_LISTEN, value: "0.0.0.0:7101" }
-            - { name: BILLINGD_RAFT_LISTEN, value: "0.0.0.0:7201" }
-            - { name: BILLINGD_HTTP_LISTEN, value: "0.0.0.0:8101" }
+            # Every address of the pod, IPv4 and IPv6.
+            - { name: BILLINGD_LISTEN, value: "[::]:7101" }
+            - { name: BILLINGD_RAFT_LISTEN, value: "[::]:7201" }
+            - { name: BILLINGD_HTTP_LISTEN, value: "[::]:8101" }
             - { name: BILLINGD_CACERT, value: /etc/billingd/ca.crt }
             - { name: BILLINGD_TOKEN_HASHES, value: /etc/billingd/tokens }
           ports:

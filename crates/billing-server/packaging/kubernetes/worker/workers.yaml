@@ -53,18 +53,18 @@ spec:
             - { name: BILLING_WORKER_CERT, value: /etc/billing-worker/worker.crt }
             - { name: BILLING_WORKER_KEY, value: /etc/billing-worker/worker.key }
             - { name: BILLING_WORKER_PROVIDER_KEY_FILE, value: /etc/billing-worker/provider.key }
-            - { name: BILLING_WORKER_HTTP_LISTEN, value: "0.0.0.0:8401" }
+            - { name: BILLING_WORKER_HTTP_LISTEN, value: "[::]:8401" }
             - { name: BILLING_WORKER_SOURCE_STATE, value: /var/lib/billing-worker/source.state }
             - name: DATABASE_URL
               valueFrom:
                 secretKeyRef: { name: billing-worker, key: database-url, optional: true }
             # The HTTP API:
-            # - { name: BILLING_WORKER_API_LISTEN, value: "0.0.0.0:7300" }
+            # - { name: BILLING_WORKER_API_LISTEN, value: "[::]:7300" }
             # - { name: BILLING_WORKER_API_TOKEN_HASHES, value: /etc/billing-worker/api-tokens }
             # - { name: BILLING_WORKER_API_CERT, value: /etc/billing-worker/worker.crt }
             # - { name: BILLING_WORKER_API_KEY, value: /etc/billing-worker/worker.key }
             # Webhooks arrive over plain HTTP from your Ingress, so they also need --insecure:
-            # - { name: BILLING_WORKER_WEBHOOK_LISTEN, value: "0.0.0.0:7401" }
+            # - { name: BILLING_WORKER_WEBHOOK_LISTEN, value: "[::]:7401" }
             # - { name: BILLING_WORKER_WEBHOOK_SECRET_FILE, value: /etc/billing-worker/webhook.secret }
           ports:
             - { name: http, containerPort: 8401 }
