@@ -6,7 +6,7 @@ use billing_types::limits::{ALL_PROVIDERS, DAY_MS, LOOK_UP_FRESH_MS};
 use prost_types::Timestamp;
 
 use crate::audience::Audience;
-use crate::text::{clean, in_quotes, quoted, span};
+use crate::text::{clean, id_argument, in_quotes, quoted, span};
 
 /// Fewer unknown outcomes are part of a normal run. `alerts.yml` has the same number.
 const MANY_UNKNOWN: u64 = 10;
@@ -185,7 +185,12 @@ impl Charging {
         let answers: Vec<_> = self
             .invoices_to_answer(trouble)
             .into_iter()
-            .map(|id| format!("billingctl invoice answer {} --look-up-checked", quoted(id)))
+            .map(|id| {
+                format!(
+                    "billingctl invoice answer {} --look-up-checked",
+                    id_argument(id)
+                )
+            })
             .collect();
         if audience == Audience::Clerk || answers.is_empty() {
             return step.to_owned();

@@ -15,7 +15,7 @@ use crate::decline::{self, Remedy};
 use crate::facts::InvoiceFacts;
 use crate::own_charge;
 use crate::schedule::next_charge_sentence;
-use crate::text::{money, quoted};
+use crate::text::{flag, id_argument, money, quoted};
 
 /// Stripe updates a saved card in place when the bank reissues it, and billingd knows only its id.
 const REISSUED_CARD: &str = "if the provider shows that the bank has replaced a lost or expired \
@@ -547,7 +547,7 @@ fn clerk_step(state: &InvoiceFacts, reason: PersonReason) -> Option<&'static str
 /// Says how to collect or give up the money that has gone back after a cancellation, on an invoice
 /// without one sum. A requeue alone would also charge what the cancellation was meant to give up.
 fn late_return_step(state: &InvoiceFacts) -> String {
-    let id = quoted(state.invoice_id());
+    let id = id_argument(state.invoice_id());
     let lower = if state.source.is_some() {
         "see that its row is open, and asks only for what is still owed".to_owned()
     } else {
@@ -572,14 +572,14 @@ fn late_return_step(state: &InvoiceFacts) -> String {
 fn unnamed_payment_step(state: &InvoiceFacts, charge_again: &str) -> String {
     let payments = state.unnamed_payments();
     let reference = match payments.as_slice() {
-        [only] => quoted(only).to_string(),
-        _ => "PAYMENT".to_owned(),
+        [only] => flag("--reference", only),
+        _ => flag("--reference", "PAYMENT"),
     };
     let record = if state.source.is_some() {
         "book it only in your application, with its id as the reference".to_owned()
     } else {
-        let id = quoted(state.invoice_id());
-        format!("billingctl invoice paid {id} --reference {reference}")
+        let id = id_argument(state.invoice_id());
+        format!("billingctl invoice paid {id} {reference}")
     };
     format!(
         "look {} up at the provider; if such a payment pays what is still open: \
@@ -590,7 +590,7 @@ fn unnamed_payment_step(state: &InvoiceFacts, charge_again: &str) -> String {
 
 /// None: the reason's general step says it all.
 fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
-    let id = quoted(state.invoice_id());
+    let id = id_argument(state.invoice_id());
     let retry = format!("billingctl invoice retry {id}");
     // A transfer that stands in both books can count twice.
     let record = if state.source.is_some() {
@@ -775,9 +775,10 @@ fn new_method_step(state: &InvoiceFacts, retry: &str) -> String {
             payer_place(state)
         );
     }
-    let flag = state.named_method().map_or("", |_| " --default-method");
-    let by_default =
-        format!("make another method the customer's default at the provider, then: {retry}{flag}");
+    let default_method = state.named_method().map_or("", |_| " --default-method");
+    let by_default = format!(
+        "make another method the customer's default at the provider, then: {retry}{default_method}"
+    );
     // If the caller does the retries, this reason means that the ledger takes no further call.
     let order = state.message().order.as_ref();
     let caller_retries = order.is_some_and(|order| order.caller_retries);

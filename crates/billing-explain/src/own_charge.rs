@@ -9,7 +9,7 @@ use crate::advice::{Advice, advice_for};
 use crate::audience::Audience;
 use crate::facts::{EntryFacts, InvoiceFacts};
 use crate::own_payment::{overdue_look_up, permission, unproven_look_up};
-use crate::text::{in_quotes, money, quoted, span};
+use crate::text::{flag, id_argument, in_quotes, money, quoted, span};
 
 impl InvoiceFacts {
     /// Returns the newest attempt of an application that charges the invoice itself. None: workers
@@ -173,7 +173,7 @@ pub(crate) fn need(
 /// Returns the ways in which an operator can deal with this reason. None: it has no such list.
 pub(crate) fn operator_steps(state: &InvoiceFacts, reason: PersonReason) -> Option<Advice> {
     state.own_charge()?;
-    let id = quoted(state.invoice_id());
+    let id = id_argument(state.invoice_id());
     let pending = record_pending(state.invoice_id(), None, None);
     let retry = format!("billingctl invoice retry {id}");
     let then_charged = "the application's next charge_once then charges it";
@@ -272,10 +272,10 @@ pub(crate) fn won_disputes(state: &InvoiceFacts) -> impl Iterator<Item = String>
     returns.map(|back| {
         format!(
             "if it shows that the return {} is reversed, as after a won dispute: billingctl invoice \
-             answer {} --reversed {}; then read the new advice",
+             answer {} {}; then read the new advice",
             in_quotes(back.id.as_str()),
-            quoted(state.invoice_id()),
-            quoted(back.id.as_str())
+            id_argument(state.invoice_id()),
+            flag("--reversed", back.id.as_str())
         )
     })
 }
@@ -290,7 +290,7 @@ fn failed_refunds_payment(state: &InvoiceFacts) -> &str {
 /// Says what an operator does about a version that waits, on an invoice without one sum.
 fn changed(state: &InvoiceFacts) -> Option<String> {
     let next = state.own_charge()?.next_debt.as_ref()?;
-    let id = quoted(state.invoice_id());
+    let id = id_argument(state.invoice_id());
     let stated = format!(
         "its application now says that {} owes {}",
         quoted(&next.customer_id),
@@ -299,12 +299,15 @@ fn changed(state: &InvoiceFacts) -> Option<String> {
     let is_same_payer = state.bill.as_ref().is_some_and(|bill| {
         bill.customer.as_str() == next.customer_id && bill.currency.as_str() == next.currency
     });
-    let payment = state.payment_ids().first().map(|payment| quoted(payment));
+    let payment = state
+        .payment_ids()
+        .first()
+        .map(|payment| flag("--charged", payment));
     Some(match payment {
         Some(payment) if state.api_status() == InvoiceStatus::Paid => format!(
             "{stated}; refund what was paid too much or by the wrong customer, and bill only what is \
-             missing, under an id of its own; then: billingctl charge resolve {id} --charged \
-             {payment} --evidence TEXT"
+             missing, under an id of its own; then: billingctl charge resolve {id} {payment} \
+             --evidence TEXT"
         ),
         _ if state.api_status() == InvoiceStatus::Cancelled => format!(
             "{stated}, but credit notes have closed the invoice; if anything is still owed, bill \
@@ -356,9 +359,9 @@ fn stalled(state: &InvoiceFacts) -> Advice {
         choices: vec![
             format!(
                 "if your provider shows that the payment has succeeded: billingctl charge resolve \
-                 {} --key {} --charged PAYMENT_ID --evidence TEXT",
-                quoted(id),
-                quoted(key)
+                 {} {} --charged PAYMENT_ID --evidence TEXT",
+                id_argument(id),
+                flag("--key", key)
             ),
             format!(
                 "if it is still running: {}",

@@ -7,7 +7,7 @@ use billing_proto::v1::{self, PersonReason};
 use crate::audience::Audience;
 use crate::facts::InvoiceFacts;
 use crate::json::{Json, object};
-use crate::text::{in_quotes, money, quoted, time};
+use crate::text::{id_argument, in_quotes, money, time};
 
 impl InvoiceFacts {
     /// Whether the invoice is paid, and listed because it refuses the calls for another payer.
@@ -60,7 +60,7 @@ fn difference(state: &InvoiceFacts) -> Option<String> {
 /// Says what a person does, with both values. None: the invoice is not listed for that.
 pub(crate) fn step(audience: Audience, state: &InvoiceFacts) -> Option<String> {
     let difference = difference(state)?;
-    let id = quoted(state.invoice_id());
+    let id = id_argument(state.invoice_id());
     let is_paid = state.refuses_other_payer();
     let refused = refused(state)?;
     Some(match (&refused.stated, audience) {

@@ -21,7 +21,7 @@ use crate::invoice::{due, is_by_bank};
 use crate::journal::{dispute_sentence, grace_sentence, refund_reason};
 use crate::question::{has_higher_amount, key_list, plain_reason, question};
 use crate::schedule::{next_charge, next_charge_sentence};
-use crate::text::{customer_name, local, local_stamp, money, quoted, span};
+use crate::text::{customer_name, id_argument, local, local_stamp, money, span};
 use crate::{own_charge, own_payment};
 
 /// The gate's code for an attempt that waits for the customer to complete 3-D Secure.
@@ -745,7 +745,7 @@ fn outlook(
         Audience::Clerk => "reopen it.".to_owned(),
         Audience::Operator => format!(
             "billingctl invoice requeue {} --reason TEXT",
-            quoted(state.invoice_id())
+            id_argument(state.invoice_id())
         ),
     };
     Some(match state.api_status() {

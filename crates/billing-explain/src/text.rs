@@ -115,6 +115,21 @@ pub fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
+/// Like [`quoted`], for the id that a `billingctl` command is about. An id such as `-7` or `--unpaid`
+/// would be read as a flag, so it gets `--id=`.
+pub fn id_argument(id: &str) -> String {
+    if id.starts_with('-') {
+        return flag("--id", id);
+    }
+    quoted(id)
+}
+
+/// Returns a flag with its quoted value. A value that looks like a flag follows `=`.
+pub fn flag(name: &str, value: &str) -> String {
+    let separator = if value.starts_with('-') { '=' } else { ' ' };
+    format!("{name}{separator}{}", quoted(value))
+}
+
 /// Cuts a text after `chars_max` characters, and adds `...` if it was longer.
 pub fn short(text: &str, chars_max: usize) -> String {
     match text.char_indices().nth(chars_max) {

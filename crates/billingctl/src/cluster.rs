@@ -307,7 +307,7 @@ impl Cluster {
             ),
             failure => Problem::from(failure).if_unknown(&format!(
                 "it may be held until its TTL has passed: billingctl lease get {}",
-                crate::text::quoted(invoice_id)
+                crate::text::id_argument(invoice_id)
             )),
         }
     }

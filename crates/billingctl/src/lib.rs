@@ -80,7 +80,7 @@ pub fn run(
         local_time_zone: streams.local_time_zone,
     };
     let columns = usize::from(streams.stdout_columns.unwrap_or(COLUMNS_DEFAULT));
-    let cli = match parse(args, columns) {
+    let cli = match parse(args::with_id_last(args), columns) {
         Ok(cli) => cli,
         Err(error) => return usage(&error, &mut streams),
     };

@@ -4,7 +4,7 @@
 use billing_explain::refusal::{Currencies, in_words, in_words_with};
 use billing_types::{InvoiceId, InvoiceStatus, MembershipReason, Rejection, limits::ALL_PROVIDERS};
 
-use crate::text::quoted;
+use crate::text::id_argument;
 
 /// A message to the operator.
 #[derive(Clone, Debug)]
@@ -78,12 +78,12 @@ pub fn after_payment(invoice_id: &str) -> String {
     format!(
         "see the payment: billingctl invoice get {}; if the money should go back and is not \
          disputed, refund it the way it came, then see billingctl invoice refunded --help",
-        quoted(invoice_id)
+        id_argument(invoice_id)
     )
 }
 
 fn next_after(rejection: &Rejection) -> String {
-    let id = |invoice: &InvoiceId| quoted(invoice.as_str());
+    let id = |invoice: &InvoiceId| id_argument(invoice.as_str());
     let see =
         |why: &str, invoice: &InvoiceId| format!("{why}: billingctl invoice get {}", id(invoice));
     match rejection {
@@ -142,7 +142,7 @@ fn next_after(rejection: &Rejection) -> String {
             "billingctl cluster resume-charges --reason TEXT".to_owned()
         }
         Rejection::ProviderPaused { provider, .. } => {
-            let provider = quoted(provider.as_str());
+            let provider = id_argument(provider.as_str());
             format!("billingctl cluster resume-provider {provider} --reason TEXT")
         }
         Rejection::Overloaded { .. } => "repeat later".to_owned(),

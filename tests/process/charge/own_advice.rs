@@ -350,3 +350,50 @@ async fn a_refusal_names_a_command_in_place_of_a_method() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn suggested_commands_work_for_ids_that_look_like_flags() -> Result<()> {
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
+    let client = &cluster.client;
+    let suggested = |id: &str, words: &str| -> Result<String> {
+        let story =
+            shell(&cluster, &format!("billingctl invoice explain -- '{id}'"))?.expect(0, &[])?;
+        let mut commands = story
+            .split("billingctl ")
+            .skip(1)
+            .filter_map(|rest| rest.split([';', '\n']).next());
+        let command = commands.find(|command| command.contains(words));
+        Ok(format!(
+            "billingctl {}",
+            command.with_context(|| story.clone())?
+        ))
+    };
+    for (nth, id) in ["-7", "--unpaid", "-y", "- a b"].into_iter().enumerate() {
+        let charge = OwnCharge::new(id, 4_900, "EUR", &format!("cus-{nth}"));
+        let send = |_| async { Ok(ChargeOutcome::Unknown("time-out".to_owned())) };
+        client.charge_once(&charge, "app/1", send).await?;
+        let resolve =
+            suggested(id, "--charged PAYMENT_ID")?.replace(" PAYMENT_ID", &format!("=-a{nth}"));
+        shell(&cluster, &resolve)?.expect(0, &["PAID"])?;
+
+        // The second id of the payment is a question, whose answers name both ids.
+        let attempts = client
+            .get_balance(id, false)
+            .await?
+            .collection
+            .and_then(|case| case.own_charge);
+        let attempts = attempts.context("no own charge")?.attempts;
+        client
+            .report_charged(&attempts[0].key, &format!("-b{nth}"))
+            .await?;
+        let words = if nth % 2 == 0 {
+            "--same-payment -"
+        } else {
+            "=-b"
+        };
+        shell(&cluster, &suggested(id, words)?)?.expect(0, &[])?;
+    }
+    shell(&cluster, "billingctl invoice cancel --dryrun --reason typo")?
+        .expect(2, &["unexpected argument"])?;
+    cluster.stop().await
+}

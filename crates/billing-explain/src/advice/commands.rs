@@ -5,7 +5,7 @@ use crate::audience::Audience;
 use crate::choices::{
     Action, Amount, ConfirmCall, Confirmation, Event, RefundRoute, Standing, Statement,
 };
-use crate::text::{decimal, quoted};
+use crate::text::{decimal, flag, id_argument, quoted};
 
 const RECONCILE: &str = "billing-worker reconcile --fix --since 30d";
 
@@ -22,7 +22,7 @@ pub(super) const AWAIT_SURPLUS: &str = "have your provider cancel a running paym
 
 /// Begins a `billingctl` command about the invoice, such as `billingctl invoice paid inv-7`.
 fn command(verb: &str, invoice: &str) -> String {
-    format!("billingctl {verb} {}", quoted(invoice))
+    format!("billingctl {verb} {}", id_argument(invoice))
 }
 
 fn name(reference: &str) -> String {
@@ -51,9 +51,9 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
     let sum = |minor: &u64| decimal(minor.cast_signed(), currency);
     let resolve = |invoice: &str, key: &str| {
         format!(
-            "{} --key {}",
+            "{} {}",
             command("charge resolve", invoice),
-            quoted(key)
+            flag("--key", key)
         )
     };
     match action {
@@ -69,14 +69,14 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
             payment,
         } => record_pending(invoice, key.as_deref(), payment.as_deref()),
         Action::ResolveSucceeded { invoice, payment } => format!(
-            "{} --charged {} --evidence TEXT",
+            "{} {} --evidence TEXT",
             command("charge resolve", invoice),
-            quoted(payment)
+            flag("--charged", payment)
         ),
         Action::ResolveFailed { invoice, payment } => format!(
-            "{} --failed {} --evidence TEXT",
+            "{} {} --evidence TEXT",
             command("charge resolve", invoice),
-            quoted(payment)
+            flag("--failed", payment)
         ),
         Action::ResolveNotCharged { invoice, key } => {
             format!("{} --not-charged --evidence TEXT", resolve(invoice, key))
@@ -104,11 +104,11 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
         } => {
             let command = match call {
                 ConfirmCall::Resolve => format!(
-                    "{} --charged {} --evidence TEXT",
+                    "{} {} --evidence TEXT",
                     command("charge resolve", invoice),
-                    quoted(entry)
+                    flag("--charged", entry)
                 ),
-                ConfirmCall::Stands => answer(invoice, &format!("--stands {}", quoted(entry))),
+                ConfirmCall::Stands => answer(invoice, &flag("--stands", entry)),
                 ConfirmCall::Keep(amount) => answer(
                     invoice,
                     &format!("--keep {} {}", quoted(entry), sum(amount)),
@@ -137,11 +137,9 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
         } => format!(
             "say that {}: {}",
             standing(*meaning),
-            answer(invoice, &format!("--stands {}", quoted(entry)))
+            answer(invoice, &flag("--stands", entry))
         ),
-        Action::Reverse { invoice, entry } => {
-            answer(invoice, &format!("--reversed {}", quoted(entry)))
-        }
+        Action::Reverse { invoice, entry } => answer(invoice, &flag("--reversed", entry)),
         Action::RecordMoneyBack {
             invoice,
             payment,
@@ -156,22 +154,22 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
         ),
         Action::RecordMoneyBackOnOther { entry, is_refund } => format!(
             "first record it there: billingctl invoice {} OTHER_INVOICE --payment PAYMENT_ID \
-             --amount AMOUNT --reference {}; then answer here",
+             --amount AMOUNT {}; then answer here",
             if *is_refund { "refunded" } else { "returned" },
-            quoted(entry)
+            flag("--reference", entry)
         ),
         Action::CheckNews { invoice, id } => format!(
             "mark the news as checked: {}",
-            answer(invoice, &format!("--news-checked {}", quoted(id)))
+            answer(invoice, &flag("--news-checked", id))
         ),
         Action::UndoStrike { invoice, action } => {
             format!("{} --action {action}", command("invoice undo", invoice))
         }
         Action::StrikeOnOther { invoice, payment } => strike(invoice, payment, true),
         Action::CorrectEntry { invoice, entry } => format!(
-            "{} --reference {} --amount AMOUNT",
+            "{} {} --amount AMOUNT",
             command("invoice correct", invoice),
-            quoted(entry)
+            flag("--reference", entry)
         ),
         Action::ReplaceEntry { invoice, entry } => format!(
             "{}; then record what was really paid and not returned, if anything, under a new reference: {}",
@@ -196,11 +194,11 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
             amount,
             then_call,
         } => format!(
-            "{}, then: {} --payment {} --to {} --amount AMOUNT, or --amount 0 if none of it is{}",
+            "{}, then: {} {} {} --amount AMOUNT, or --amount 0 if none of it is{}",
             find_part(*amount, &name(payment), to, currency),
             command("invoice split", invoice),
-            quoted(payment),
-            quoted(to),
+            flag("--payment", payment),
+            flag("--to", to),
             repeat_call(*then_call)
         ),
         Action::StateGift { invoice, refund } => {
@@ -210,14 +208,14 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
             invoice,
             refund,
             was_gift: true,
-        } => answer(invoice, &format!("--gift {}", quoted(refund))),
+        } => answer(invoice, &flag("--gift", refund)),
         Action::ExplainRefund {
             invoice,
             refund,
             was_gift: false,
         } => format!(
             "say that it has returned an overpayment: {}",
-            answer(invoice, &format!("--overpayment {}", quoted(refund)))
+            answer(invoice, &flag("--overpayment", refund))
         ),
         Action::ConfirmDue {
             invoice,
@@ -242,11 +240,11 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
         Action::AcceptNewSums { invoice } => answer(invoice, "--new-sums"),
         Action::AcceptRepeats { invoice } => answer(invoice, "--repeats-checked"),
         Action::CountPayment { invoice, payment } => format!(
-            "{} --reference {}",
+            "{} {}",
             command("source counted", invoice),
-            quoted(payment)
+            flag("--reference", payment)
         ),
-        Action::MoveMoney { void, copy } => answer(void, &format!("--move-to {}", quoted(copy))),
+        Action::MoveMoney { void, copy } => answer(void, &flag("--move-to", copy)),
         Action::RefundVoidRow { void } => answer(void, "--refund"),
         Action::ArchiveVoidRow { void } => format!(
             "say that {void} is only archived, and keeps its money: {}",
@@ -307,12 +305,12 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
 
 /// Returns the command that records a running payment. Without `payment`, the operator types its id.
 pub(crate) fn record_pending(invoice: &str, key: Option<&str>, payment: Option<&str>) -> String {
-    let key = key.map(|key| format!(" --key {}", quoted(key)));
+    let key = key.map(|key| format!(" {}", flag("--key", key)));
     format!(
-        "{}{} --pending {} --evidence TEXT",
+        "{}{} {} --evidence TEXT",
         command("charge resolve", invoice),
         key.unwrap_or_default(),
-        payment.map_or_else(|| "PAYMENT_ID".to_owned(), quoted)
+        flag("--pending", payment.unwrap_or("PAYMENT_ID"))
     )
 }
 
@@ -329,10 +327,10 @@ pub(super) fn standing(meaning: Standing) -> &'static str {
 /// Returns the command that records a new refund. Under the provider's id, its news is a repeat.
 pub(crate) fn record_refund(invoice: &str, payment: &str, amount: &str) -> String {
     format!(
-        "{} --payment {} --amount {amount} --reference TEXT; TEXT is the provider's or the bank's \
+        "{} {} --amount {amount} --reference TEXT; TEXT is the provider's or the bank's \
          id of that refund",
         command("invoice refunded", invoice),
-        quoted(payment)
+        flag("--payment", payment)
     )
 }
 
@@ -348,10 +346,10 @@ fn record_money_back(
         ("invoice returned", "RETURN_ID")
     };
     let record = format!(
-        "{} --payment {} --amount AMOUNT --reference {id}; {id} is the provider's id of it, with \
+        "{} {} --amount AMOUNT --reference {id}; {id} is the provider's id of it, with \
          -2 added if an entry here has that id",
         command(verb, invoice),
-        quoted(payment)
+        flag("--payment", payment)
     );
     match replaces {
         Some(entry) => format!(
@@ -383,7 +381,7 @@ fn confirmation(purpose: Confirmation) -> &'static str {
 pub(super) fn strike(invoice: &str, entry: &str, is_harmless: bool) -> String {
     if is_harmless {
         let strike = command("charge strike", invoice);
-        format!("{strike} --reference {} --evidence TEXT", quoted(entry))
+        format!("{strike} {} --evidence TEXT", flag("--reference", entry))
     } else {
         "remove it from the balance, which moves no money (read billingctl charge strike --help first)"
             .to_owned()
@@ -412,9 +410,9 @@ fn refund(
         ),
         RefundRoute::OutsideStripe => format!(
             "refund {part} another way, because Stripe refunds no disputed payment, then: {} \
-             --payment {} --amount {typed} --reference TEXT --outside-stripe",
+             {} --amount {typed} --reference TEXT --outside-stripe",
             command("invoice refunded", invoice),
-            quoted(payment)
+            flag("--payment", payment)
         ),
     }
 }

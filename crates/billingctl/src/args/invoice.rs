@@ -573,7 +573,7 @@ pub struct Answer {
     pub invoice_id: String,
     /// Both ids name one payment of an application. It counts once, with the returns and refunds
     /// of both.
-    #[arg(long, value_names = ["ENTRY", "OTHER"], num_args = 2, action = clap::ArgAction::Set, group = "word")]
+    #[arg(long, value_names = ["ENTRY", "OTHER"], num_args = 2, allow_hyphen_values = true, action = clap::ArgAction::Set, group = "word")]
     pub same_payment: Vec<String>,
     /// This entry belongs to the application's invoice, repeats no other one, and is not reversed.
     #[arg(long, value_name = "ENTRY", group = "word")]
@@ -593,7 +593,7 @@ pub struct Answer {
     #[arg(long, value_name = "REFUND", group = "word")]
     pub gift: Option<String>,
     /// Only this much of a refund of an application's invoice was a gift: re_1 5.00.
-    #[arg(long, value_names = ["REFUND", "AMOUNT"], num_args = 2, action = clap::ArgAction::Set, group = "word")]
+    #[arg(long, value_names = ["REFUND", "AMOUNT"], num_args = 2, allow_hyphen_values = true, action = clap::ArgAction::Set, group = "word")]
     pub part_gift: Vec<String>,
     /// This refund has returned an overpayment. If that overpayment is gone, the money is due.
     #[arg(long, value_name = "REFUND", group = "word")]
@@ -618,7 +618,7 @@ pub struct Answer {
     #[arg(long, value_name = "AMOUNT", group = "word")]
     pub give_up: Option<String>,
     /// Keep this much of a payment of an application's invoice, although it is too much: pay_1 5.00.
-    #[arg(long, value_names = ["ENTRY", "AMOUNT"], num_args = 2, action = clap::ArgAction::Set, group = "word")]
+    #[arg(long, value_names = ["ENTRY", "AMOUNT"], num_args = 2, allow_hyphen_values = true, action = clap::ArgAction::Set, group = "word")]
     pub keep: Vec<String>,
     /// The row's higher amount is owed, as after a late fee. Name its whole open amount: 85.00.
     #[arg(long, value_name = "AMOUNT", group = "word")]

@@ -133,6 +133,23 @@ pub fn command() -> Command {
     help::arrange(root.mut_subcommands(|noun| with_note(noun.args(&hidden), &note)))
 }
 
+/// Turns `--id=ID` into `-- ID` at the end. Suggested commands use that form for an id that begins
+/// with `-`, so that further flags can follow it.
+pub fn with_id_last(mut args: Vec<OsString>) -> Vec<OsString> {
+    if args.iter().any(|word| word == "--") {
+        return args;
+    }
+    let named = args.iter().enumerate().find_map(|(at, word)| {
+        let id = word.to_str()?.strip_prefix("--id=")?;
+        Some((at, OsString::from(id)))
+    });
+    if let Some((at, id)) = named {
+        args.remove(at);
+        args.extend(["--".into(), id]);
+    }
+    args
+}
+
 /// Refuses `lease acquire ID -- $EMPTY`, which clap takes for the form without a command. That form
 /// would exit with 0 as if a command had run, and leave a lease behind.
 pub fn refuse_empty_command(cli: Cli, args: &[OsString]) -> Result<Cli, clap::Error> {

@@ -25,7 +25,7 @@ use crate::{
         story::next_step,
     },
     refusal::explained,
-    text::{quoted, span},
+    text::{id_argument, span},
 };
 
 /// Sends an action without a confirmation, and returns the invoice's new status.
@@ -38,7 +38,7 @@ pub fn problem(state: &InvoiceFacts, failure: Failure) -> Problem {
     let Failure::Rejected(rejection) = failure else {
         return Problem::from(failure).if_unknown("repeat the command: it counts only once");
     };
-    let id = quoted(state.invoice_id());
+    let id = id_argument(state.invoice_id());
     Problem::refused(words(state, &rejection), explained(&rejection).next)
         .if_refused(format!("see its entries: billingctl invoice get {id}"))
 }

@@ -22,7 +22,7 @@ use crate::{
         json::status,
     },
     refusal::after_payment,
-    text::{quoted, span},
+    text::{id_argument, span},
 };
 
 /// Cancels one invoice, or the many that a file or a filter selects. With `--wait`, waits until a
@@ -100,7 +100,7 @@ fn say_what_is_kept(context: &mut Context<'_, '_>, state: &InvoiceFacts) {
 }
 
 fn verdict(invoice_id: &str, state: &InvoiceFacts) -> Result<Exit, Problem> {
-    let id = quoted(invoice_id);
+    let id = id_argument(invoice_id);
     match state.api_status() {
         InvoiceStatus::Cancelled if state.closing_object => Err(Problem::unknown(
             format!(

@@ -10,7 +10,7 @@ use billing_proto::{
 };
 
 use super::act;
-use crate::{cluster::Cluster, failure::Problem, output::InvoiceFacts, text::quoted};
+use crate::{cluster::Cluster, failure::Problem, output::InvoiceFacts, text::id_argument};
 
 /// How often `--wait` reads the invoice.
 const READ_EVERY: Duration = Duration::from_millis(500);
@@ -60,7 +60,7 @@ pub async fn outcome(
                     ),
                     format!(
                         "see how it ends: billingctl invoice get {}",
-                        quoted(invoice_id)
+                        id_argument(invoice_id)
                     ),
                 )
             });

@@ -29,7 +29,7 @@ use crate::{
         InvoiceFacts,
         invoice::{self, ChargeRow, advice_for},
     },
-    text::{quoted, span},
+    text::{flag, id_argument, quoted, span},
 };
 
 /// Lists open charges, resolves one, strikes an entry, or forgets an object. After a change it
@@ -88,7 +88,7 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
             };
             let struck = act::send(&client, Action::Strike(strike)).await;
             let now = struck.map_err(|failure| {
-                let id = quoted(&invoice_id);
+                let id = id_argument(&invoice_id);
                 Problem::from(failure)
                     .if_refused(format!("see its payments: billingctl invoice get {id}"))
             })?;
@@ -131,14 +131,14 @@ async fn undo_note(cluster: &Cluster, invoice_id: &str, reference: &str) -> Opti
     };
     Some(format!(
         "to take this strike back: billingctl invoice undo {} --action {}{then}",
-        quoted(invoice_id),
+        id_argument(invoice_id),
         strike.id
     ))
 }
 
 /// The decision that this invoice still needs from an operator.
 async fn next_decision(cluster: &Cluster, invoice_id: &str, now: InvoiceStatus) -> Option<String> {
-    let id = quoted(invoice_id);
+    let id = id_argument(invoice_id);
     match now {
         InvoiceStatus::Failed => {
             let decision = format!(
@@ -335,7 +335,7 @@ async fn report_seen(
         Err(Failure::Rejected(Rejection::NotFound { .. })) => InvoiceFacts::default(),
         read => InvoiceFacts::from(read?),
     };
-    let see = format!("billingctl invoice explain {}", quoted(invoice_id));
+    let see = format!("billingctl invoice explain {}", id_argument(invoice_id));
     let is_of_invoice = |key: &String| {
         IdempotencyKey::parse(key).is_ok_and(|key| key.invoice.as_str() == invoice_id)
     };
@@ -477,13 +477,18 @@ async fn refuse_lost_entry(
     if cluster.client().await?.ledger(false).await?.charges_allowed {
         return Ok(());
     }
-    let id = quoted(state.invoice_id());
-    let reference = quoted(reference);
+    let what = format!(
+        "invoice {} has no entry {}, which a restore may have lost",
+        quoted(state.invoice_id()),
+        quoted(reference)
+    );
+    let id = id_argument(state.invoice_id());
+    let reference = flag("--reference", reference);
     Err(Problem::refused(
-        format!("invoice {id} has no entry {reference}, which a restore may have lost"),
+        what,
         format!(
             "see its entries: billingctl invoice get {id}; only if that money has come and is not \
-             among them: billingctl invoice paid {id} --reference {reference} --amount AMOUNT; \
+             among them: billingctl invoice paid {id} {reference} --amount AMOUNT; \
              if it is the payment of an attempt, repeat charge resolve with that attempt's --key"
         ),
     ))
@@ -505,7 +510,7 @@ async fn newest_key(
         return Ok(attempt.idempotency_key.clone());
     }
     if state.attempts == 0 && pending.is_none() && state.api_status() != InvoiceStatus::Review {
-        let id = quoted(invoice_id);
+        let id = id_argument(invoice_id);
         return Err(Problem::refused(
             format!("no charge of invoice {invoice_id} was ever attempted"),
             format!("if it was paid another way: billingctl invoice paid {id} --reference TEXT"),

@@ -24,7 +24,7 @@ use crate::{
         invoice::{advice_for, with_entry},
     },
     refusal::Message,
-    text::{money, quoted},
+    text::{flag, id_argument, money},
 };
 
 fn typed<'a>(kind: EntryKind, entry: &'a Entry, payment: &'a str) -> TypedEntry<'a> {
@@ -196,7 +196,7 @@ fn payment_of<'a>(state: &'a InvoiceFacts, named: Option<&'a str>) -> Result<&'a
         }
         (None, []) => {
             let what = format!("invoice {invoice_id} has no payment");
-            let see = format!("billingctl invoice get {}", quoted(invoice_id));
+            let see = format!("billingctl invoice get {}", id_argument(invoice_id));
             Err(Problem::refused(what, format!("see its balance: {see}")))
         }
         (None, all) => {
@@ -259,7 +259,7 @@ pub async fn record(
     let after = context.cluster.invoice(&invoice_id).await.ok();
     let format = context.options.output;
     context.print(with_entry(invoice_id.clone(), now, after.as_ref(), format))?;
-    let see = format!("billingctl invoice get {}", quoted(&invoice_id));
+    let see = format!("billingctl invoice get {}", id_argument(&invoice_id));
     let may_race = has_open_payment(now) && !before.awaits_debt();
     let races = after.as_ref().map_or(may_race, |state| {
         has_open_payment(state.api_status()) && (state.is_withdrawn() || state.attempt_outdated)
@@ -294,7 +294,7 @@ pub fn refused(mistake: &Mistake, state: &InvoiceFacts) -> Problem {
 
 /// Names the flag or the command that corrects the mistake.
 pub fn explained(mistake: &Mistake, state: &InvoiceFacts) -> Message {
-    let id = quoted(state.invoice_id());
+    let id = id_argument(state.invoice_id());
     let next = match mistake {
         Mistake::Reference(_) | Mistake::Date(_) | Mistake::FutureDate(_) => {
             return Message::new(format!("--{mistake}"), "");
@@ -320,11 +320,11 @@ pub fn explained(mistake: &Mistake, state: &InvoiceFacts) -> Message {
 /// Returns the command that corrects an entry or brings it back. Only a typed entry can be
 /// corrected.
 pub fn correcting_command(state: &InvoiceFacts, reference: &str) -> String {
-    let id = quoted(state.invoice_id());
+    let id = id_argument(state.invoice_id());
     let is_typed = state.entry(reference).is_some_and(|entry| entry.is_typed);
     if is_typed {
-        let reference = quoted(reference);
-        format!("billingctl invoice correct {id} --reference {reference} --amount AMOUNT")
+        let reference = flag("--reference", reference);
+        format!("billingctl invoice correct {id} {reference} --amount AMOUNT")
     } else {
         format!("billingctl invoice undo {id}")
     }

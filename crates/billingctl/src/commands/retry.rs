@@ -22,7 +22,7 @@ use crate::{
         json::{object, status},
     },
     refusal::explained,
-    text::{counted, counted_was, quoted},
+    text::{counted, counted_was, id_argument},
 };
 
 /// One of several invoices.
@@ -174,7 +174,7 @@ async fn say_methods(
                 "note: invoice {} is not charged until the question about its total is answered: \
                  billingctl invoice explain {}",
                 state.invoice_id(),
-                quoted(state.invoice_id())
+                id_argument(state.invoice_id())
             ));
         }
         let method = match state

@@ -30,7 +30,7 @@ use crate::{
     },
     progress::Progress,
     refusal::{Message, of_statement},
-    text::{clean, counted_was, customer_name, date, quoted},
+    text::{clean, counted_was, customer_name, date, id_argument},
 };
 
 /// Invoices of one call: enough that the round trip hardly counts, few enough to show progress.
@@ -448,7 +448,7 @@ impl SkipCause {
     /// What the operator should do if the cluster would still charge the invoice. A status such as
     /// `On hold` shows no payment: marking that invoice as paid would lose the debt.
     fn advice(self, invoice_id: &str) -> String {
-        let id = quoted(invoice_id);
+        let id = id_argument(invoice_id);
         let paid = format!("run billingctl invoice paid {id} --reference TEXT");
         match self {
             SkipCause::Settled => format!("{paid}, or cancel it"),
@@ -715,7 +715,7 @@ impl<'a> Submission<'a> {
     fn still_cancelled(&mut self, line: Option<u64>, invoice_id: String) {
         let text = format!(
             "invoice {invoice_id} is corrected and stays CANCELLED; to charge it: billingctl invoice requeue {} --reason TEXT",
-            quoted(&invoice_id)
+            id_argument(&invoice_id)
         );
         self.reporter.line(line.unwrap_or_default(), &text);
         if self.report.still_cancelled.len() < LINES_KEPT_MAX {

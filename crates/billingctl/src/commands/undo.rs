@@ -26,7 +26,7 @@ use crate::{
     args::{Answer, Correct, Preview, Selection, Undo},
     failure::{Exit, Problem},
     output::{InvoiceFacts, invoice::with_entry, undoable::UndoableRow},
-    text::quoted,
+    text::{flag, id_argument, quoted},
 };
 
 /// Undoes the action that `--action` names. Without it, lists the actions that can be undone.
@@ -57,7 +57,7 @@ fn list(mut context: Context<'_, '_>, state: &InvoiceFacts) -> Result<Exit, Prob
     if has_rows {
         context.say(&format!(
             "next: nothing changed; to undo one: billingctl invoice undo {} --action ACTION",
-            quoted(state.invoice_id())
+            id_argument(state.invoice_id())
         ));
     }
     Ok(Exit::Done)
@@ -96,7 +96,7 @@ fn typed_entry<'a>(state: &'a InvoiceFacts, reference: &str) -> Result<&'a Entry
             format!("invoice {invoice_id} has no entry {reference}"),
             format!(
                 "see its entries: billingctl invoice get {}",
-                quoted(invoice_id)
+                id_argument(invoice_id)
             ),
         ));
     };
@@ -104,10 +104,10 @@ fn typed_entry<'a>(state: &'a InvoiceFacts, reference: &str) -> Result<&'a Entry
         return Err(Problem::refused(
             format!("{reference} is a part of a payment of invoice {holder}"),
             format!(
-                "correct the split: billingctl invoice split {} --payment {} --to {} --amount AMOUNT",
-                quoted(holder.as_str()),
-                quoted(reference),
-                quoted(invoice_id)
+                "correct the split: billingctl invoice split {} {} {} --amount AMOUNT",
+                id_argument(holder.as_str()),
+                flag("--payment", reference),
+                flag("--to", invoice_id)
             ),
         ));
     }
@@ -203,7 +203,7 @@ pub async fn answer(mut context: Context<'_, '_>, answer: Answer) -> Result<Exit
     request.version = state.journal.as_ref().map(|journal| journal.version);
     let see = format!(
         "before you answer again, see whether this answer is recorded: billingctl invoice explain {}",
-        quoted(id)
+        id_argument(id)
     );
     let now = client.act(request).await;
     let now = now.map_err(|failure| act::problem(&state, failure).if_unknown(&see))?;

@@ -14,7 +14,7 @@ use crate::{
     cluster::Cluster,
     failure::{Exit, Problem},
     output::{Listing, Printer, lease::WatchedLease},
-    text::quoted,
+    text::id_argument,
 };
 
 /// Prints events until a signal, `--count` or an error ends the watch. With `--list`, prints the
@@ -43,7 +43,7 @@ pub async fn run(mut context: Context<'_, '_>, watch: Watch) -> Result<Exit, Pro
     };
     let invoice = match invoice_id {
         "" => String::new(),
-        id => format!(" {}", quoted(id)),
+        id => format!(" {}", id_argument(id)),
     };
     let resume = format!("resume with: billingctl lease watch{invoice} --from {next_index}");
     match ended {

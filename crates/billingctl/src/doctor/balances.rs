@@ -4,7 +4,7 @@
 use billing_proto::v1::{GetReportResponse, ObjectToClose, ReportGroup};
 
 use super::{Check, check::listed};
-use crate::text::{counted, quoted, span};
+use crate::text::{counted, flag, id_argument, span};
 
 /// How many invoices a check names.
 pub const NAMED_MAX: usize = 10;
@@ -45,9 +45,9 @@ impl TestPayments {
             listed(named, self.count)
         );
         let next = format!(
-            "strike each, then retry or cancel it: billingctl charge strike {} --reference {} --evidence TEXT\n{all}",
-            quoted(first),
-            quoted(payment)
+            "strike each, then retry or cancel it: billingctl charge strike {} {} --evidence TEXT\n{all}",
+            id_argument(first),
+            flag("--reference", payment)
         );
         Check::warn("mode", said, next)
     }

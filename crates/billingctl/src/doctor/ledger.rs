@@ -14,7 +14,7 @@ use super::{
 use crate::{
     output::{json::hex, node::invoices_in},
     survey::Survey,
-    text::{bytes, counted, quoted, span},
+    text::{bytes, counted, id_argument, span},
 };
 
 /// With more entries in the log, or since the last snapshot, the node seems to have stopped purging
@@ -263,7 +263,7 @@ fn charges(status: &v1::GetStatusResponse) -> Check {
             format!("provider {provider} is paused"),
             &format!(
                 "billingctl cluster resume-provider {} --reason TEXT",
-                quoted(provider)
+                id_argument(provider)
             ),
         );
     }

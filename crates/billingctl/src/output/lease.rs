@@ -7,7 +7,7 @@ use super::{
     Card, Json, Row,
     json::{enum_name, object, status},
 };
-use crate::text::{quoted, span};
+use crate::text::{id_argument, span};
 
 impl Row for v1::Lease {
     const HEADERS: &'static [&'static str] = &["INVOICE", "TOKEN", "HOLDER", "EXPIRES IN"];
@@ -71,7 +71,7 @@ pub fn open_attempt_warning(invoice_id: &str, attempt: &v1::ChargeAttempt) -> St
         "warning: the open attempt {} may have charged the customer, so do not charge under this \
          lease; see: billingctl invoice explain {}",
         attempt.idempotency_key,
-        quoted(invoice_id)
+        id_argument(invoice_id)
     )
 }
 

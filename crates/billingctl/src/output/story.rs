@@ -11,7 +11,7 @@ use super::{
     InvoiceFacts, Json, Row,
     json::{object, time},
 };
-use crate::text::quoted;
+use crate::text::id_argument;
 
 impl Row for Event {
     const HEADERS: &'static [&'static str] = &["TIME", "EVENT"];
@@ -42,7 +42,7 @@ pub fn sum_lines(state: &InvoiceFacts) -> Vec<String> {
 pub fn undoable(state: &InvoiceFacts) -> Option<String> {
     let actions = state.undoable().iter();
     let names: Vec<_> = actions.map(|action| action_name(state, action)).collect();
-    let id = quoted(state.invoice_id());
+    let id = id_argument(state.invoice_id());
     (!names.is_empty()).then(|| {
         format!(
             "An operator can undo {}: billingctl invoice undo {id}",

@@ -39,7 +39,7 @@ use crate::{
     invoices::{ExportLine, read_export},
     output::{InvoiceFacts, Printer},
     refusal::{Message, explained},
-    text::{counted, counted_was, quoted, span},
+    text::{counted, counted_was, id_argument, span},
 };
 
 /// What the command will send. Each `usize` is a position in the report's items.
@@ -461,7 +461,10 @@ fn note_answers(items: &mut [Item], answers: Vec<(usize, Result<ChargeState, Rej
             Ok(_) if item.outcome == Outcome::Unchanged => {}
             Ok(_) if item.outcome == Outcome::WouldKeep => item.outcome = Outcome::Kept,
             Ok(_) if needs_person => {
-                let next = format!("billingctl invoice explain {}", quoted(&item.invoice_id));
+                let next = format!(
+                    "billingctl invoice explain {}",
+                    id_argument(&item.invoice_id)
+                );
                 item.outcome = Outcome::Recorded;
                 item.note = format!("the invoice needs a person: {next}");
             }

@@ -21,7 +21,7 @@ use super::search::timestamp;
 use crate::{
     invoices::{Dated, ExportLine, MoneyBackCell, Status},
     refusal::Message,
-    text::quoted,
+    text::{flag, id_argument},
 };
 
 /// What becomes of one line.
@@ -537,10 +537,10 @@ impl<'a> Planner<'a> {
             return Step::Refuse(Message::new(
                 "later news says that it is pending, so it may have been presented again",
                 format!(
-                    "if the provider shows it as failed now: billingctl charge resolve {} --failed {} \
+                    "if the provider shows it as failed now: billingctl charge resolve {} {} \
                      --evidence TEXT",
-                    quoted(self.invoice()),
-                    quoted(self.id)
+                    id_argument(self.invoice()),
+                    flag("--failed", self.id)
                 ),
             ));
         }
@@ -803,7 +803,10 @@ impl<'a> Planner<'a> {
     }
 
     fn see_invoice(&self, step: &str) -> String {
-        format!("{step}: billingctl invoice get {}", quoted(self.invoice()))
+        format!(
+            "{step}: billingctl invoice get {}",
+            id_argument(self.invoice())
+        )
     }
 }
 

@@ -21,7 +21,7 @@ use crate::{
     commands::context::Context,
     failure::{Exit, Problem, one_line},
     output::own_charge::{answer_text, card, next_step, outcome_text},
-    text::{decimal, quoted},
+    text::{decimal, id_argument, quoted},
 };
 
 /// Charges the invoice if the cluster permits it. Succeeds only if the invoice is paid.
@@ -269,7 +269,7 @@ fn not_reported(run: &Run, key: &str, outcome: &ChargeOutcome, why: &str) -> Pro
 }
 
 fn explain(run: &Run) -> String {
-    let id = quoted(&run.invoice_id);
+    let id = id_argument(&run.invoice_id);
     format!("see what to do: billingctl invoice explain {id}")
 }
 

@@ -31,7 +31,7 @@ use crate::{
     invoices::{Broken, read_payments},
     output::{Card, invoice::id, json::object},
     refusal::{Message, explained},
-    text::{counted, counted_was, quoted},
+    text::{counted, counted_was, id_argument},
 };
 
 /// What became of the lines of a file.
@@ -196,7 +196,7 @@ pub async fn run(
             }
             (Ok(status), _) if payment.has_amount() && (payment.is_repeat() || !has_open_payment(status)) => {
                 if status == InvoiceStatus::Review {
-                    let see = quoted(&payment.invoice_id);
+                    let see = id_argument(&payment.invoice_id);
                     let note = format!("recorded, and its invoice is in REVIEW: billingctl invoice explain {see}");
                     reporter.line(payment.line, &note);
                 }
@@ -210,7 +210,7 @@ pub async fn run(
                 report.recorded.push(payment);
             }
             (Ok(open), None) if has_open_payment(open) || open == InvoiceStatus::Review => {
-                let see = quoted(&payment.invoice_id);
+                let see = id_argument(&payment.invoice_id);
                 let note = format!(
                     "recorded, but a charge may have taken the money too: billingctl invoice get {see}"
                 );

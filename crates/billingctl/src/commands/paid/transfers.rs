@@ -24,7 +24,7 @@ use crate::{
     invoices::Payment,
     output::InvoiceFacts,
     refusal::Message,
-    text::quoted,
+    text::{flag, id_argument, quoted},
 };
 
 /// A line that is ready to be sent.
@@ -243,9 +243,9 @@ fn check_not_recorded(
     let other_reference = if is_same_id { " --other-reference" } else { "" };
     let next = format!(
         "if it is, delete this line; only if the money has come twice: billingctl invoice paid {} \
-         --reference {} --amount {}{} --second-transfer{other_reference}",
-        quoted(&line.invoice_id),
-        quoted(&line.reference),
+         {} --amount {}{} --second-transfer{other_reference}",
+        id_argument(&line.invoice_id),
+        flag("--reference", &line.reference),
         quoted(&entry_amount(known)),
         date.unwrap_or_default()
     );

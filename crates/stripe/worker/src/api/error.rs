@@ -4,7 +4,7 @@ use std::fmt;
 
 use billing_client::{Failure, Rejection, v1};
 use billing_explain::facts::InvoiceFacts;
-use billing_explain::text::quoted;
+use billing_explain::text::id_argument;
 use billing_gate::ProviderError;
 use billing_types::{InvoiceId, OutOfBounds};
 
@@ -252,7 +252,7 @@ pub(super) fn payment_returned(id: &InvoiceId) -> ApiError {
          POST /v1/invoices/{{id}}/pay-now. An operator charges the same payment method again with \
          `billingctl invoice retry {}`, or the customer's default by adding --default-method. Once \
          the invoice is paid, this call gets the new payment",
-        quoted(id.as_str())
+        id_argument(id.as_str())
     );
     ApiError::new(Reason::PaymentReturned, why)
 }

@@ -11,7 +11,7 @@ use anyhow::Result;
 use billing_client::v1;
 use billing_env::{Env, within};
 use billing_explain::collection::{needs, reason_label};
-use billing_explain::text::quoted;
+use billing_explain::text::id_argument;
 use billing_observe::HttpServer;
 use billing_types::money::grouped;
 use tokio::task::JoinSet;
@@ -100,7 +100,7 @@ pub async fn work(worker: Worker, servers: Vec<HttpServer>) -> Result<u8> {
 pub async fn print_last_line(worker: &Handle) {
     let mut line = worker.sums.to_string();
     if let Some(invoice) = worker.sums.first_held_back() {
-        let invoice = quoted(invoice.as_str());
+        let invoice = id_argument(invoice.as_str());
         line += &format!("; for the reason, run: billingctl invoice explain {invoice}");
     }
     let clock = &*worker.client.env().clock;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use billing_client::v1;
 use billing_explain::json::Json;
-use billing_explain::text::{money, quoted};
+use billing_explain::text::{flag, id_argument, money, quoted};
 use billing_types::InvoiceId;
 use serde::{Serialize, Serializer};
 
@@ -81,7 +81,7 @@ pub enum OperatorStep {
 impl OperatorStep {
     /// Returns the step in words. `invoice_id` is for the commands that some steps name.
     pub fn advice(&self, invoice_id: &str) -> String {
-        let id = quoted(invoice_id);
+        let id = id_argument(invoice_id);
         match self {
             OperatorStep::Ledger { step, currency } => billing_explain::advice_for_step(invoice_id, currency, step),
             OperatorStep::Fix => "run `billing-worker reconcile --fix --since 30d`. If this stays, its log says why".to_owned(),
@@ -110,8 +110,9 @@ impl OperatorStep {
             OperatorStep::DecideVoidRow => paid_void_row_advice(invoice_id),
             OperatorStep::ReopenRow => "if other money has paid the row, record that with `billingctl invoice paid`. Otherwise open the row again".to_owned(),
             OperatorStep::CheckBooking { reference } => format!(
-                "the ledger lacks this booking, so look {0} up in your books. If that money pays this invoice, repeat its split if it had one, or else record it again: billingctl invoice paid {id} --reference {0} --amount 'AMOUNT CURRENCY' --even-if-unknown. Only if it was a mistake or has gone back, let the row ask for what is still owed, and, if you have billingd's tables, delete the invoice's result and its event with this reference. A worker then charges it, once any question about the invoice is answered",
-                quoted(reference)
+                "the ledger lacks this booking, so look {} up in your books. If that money pays this invoice, repeat its split if it had one, or else record it again: billingctl invoice paid {id} {} --amount 'AMOUNT CURRENCY' --even-if-unknown. Only if it was a mistake or has gone back, let the row ask for what is still owed, and, if you have billingd's tables, delete the invoice's result and its event with this reference. A worker then charges it, once any question about the invoice is answered",
+                quoted(reference),
+                flag("--reference", reference)
             ),
             OperatorStep::AskForRest { due_minor, currency } => lowered_row_advice(&money((*due_minor).into(), currency)),
             OperatorStep::CancelInvoice => format!("if the row was deleted on purpose: billingctl invoice cancel {id} --reason TEXT"),
@@ -131,7 +132,7 @@ impl OperatorStep {
 pub(super) fn misplaced_payment_advice(payment: &str, other: &InvoiceId) -> String {
     format!(
         "the provider confirms {payment}, but for invoice {other}. Find out which invoice the customer has paid, and compare: billingctl invoice explain {}. Only if this invoice is unpaid, strike the payment here",
-        quoted(other.as_str())
+        id_argument(other.as_str())
     )
 }
 

@@ -1,6 +1,6 @@
 //! The problems with a row that only an operator can decide, each with its fact and its advice.
 
-use billing_explain::text::{moment, quoted};
+use billing_explain::text::{id_argument, moment};
 use billing_source::Debt;
 use billing_types::Money;
 use jiff::Timestamp;
@@ -262,18 +262,18 @@ impl RowQuestion {
             Self::MayReplace(void) => &paid_void_row_advice(void),
             Self::LooksLike(paid) | Self::MayBeVoid(paid, _) => &format!(
                 "add the query `state` to the file and let it tell void rows, or run billingctl invoice answer {}: with --archived if both rows are owed, with --move-to and this invoice if it replaces that row, or with --refund",
-                quoted(paid)
+                id_argument(paid)
             ),
             Self::MayReplaceStruck(void, _) => &format!(
                 "a strike returns no money, so undo each one that was a mistake: billingctl invoice undo {0} lists them, and --action undoes one. Then decide about that row's money: billingctl invoice answer {0} with --move-to and the invoice that replaces it, with --refund, or with --archived if both are owed. If the customer has paid nothing, refund nothing. billingd takes an answer only for a row with money, so in that case undo one strike, answer with --archived, and strike that payment again",
-                quoted(void)
+                id_argument(void)
             ),
             Self::VoidWithPayment(_) => {
                 "`billingctl invoice answer` says what becomes of its money"
             }
             Self::MayReplaceOtherMoney(void, _) => &format!(
                 "if it does and you have that money, first book it on this row, unless it is there already. In any case, then run billingctl invoice answer {} --archived",
-                quoted(void)
+                id_argument(void)
             ),
             Self::TotalNeeded => {
                 "add the query `total` to the file, or run `billingctl invoice answer` with --total and --other-money"
