@@ -9,8 +9,10 @@ export type Amount = number | bigint;
 
 export interface ClientOptions {
   /**
-   * The name that `billingctl cluster status` shows. Set it in production, because another ledger
-   * would permit every charge again. Default: the ledger of most endpoints at the first call.
+   * The name that `billingctl cluster status` shows. Another ledger would permit every charge
+   * again. So unless all endpoints are on loopback, `provider`, `chargeOnce`, `submitOwnInvoice`,
+   * `run` and `dueInvoices` fail with a `RangeError` without it. Default: the ledger of most
+   * endpoints at the first call.
    */
   ledger?: string | undefined;
   /** The name that operators see. Give each process its own. Default: process id and host. */

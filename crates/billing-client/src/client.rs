@@ -63,6 +63,7 @@ pub(crate) struct Inner {
     pub sends: Sends,
     /// For the own charges that name none. May be empty.
     pub provider: String,
+    pub lacks_ledger_name: bool,
 }
 
 impl Client {
@@ -95,6 +96,13 @@ impl Client {
     #[must_use]
     pub fn tls(&self) -> Option<&Tls> {
         self.inner.nodes.credentials.tls.as_ref()
+    }
+
+    /// Whether the client refuses own charges, because it has no [`ClientBuilder::ledger`] and an
+    /// endpoint is not on loopback.
+    #[must_use]
+    pub fn lacks_ledger_name(&self) -> bool {
+        self.inner.lacks_ledger_name
     }
 }
 
@@ -149,9 +157,11 @@ impl ClientBuilder {
         self
     }
 
-    /// Calls only nodes of the ledger with this name, which `billingctl cluster status` shows. Set it
-    /// in production: another ledger, such as that of a test system or of a cluster that was made
-    /// anew, would permit each charge again.
+    /// Calls only nodes of the ledger with this name, which `billingctl cluster status` shows.
+    /// Another ledger, such as that of a test system or of a cluster that was made anew, would
+    /// permit each charge again. So unless all endpoints are on loopback, a client without the name
+    /// is not built with a [`Self::provider`], and refuses charges, submissions, [`Client::run`] and
+    /// [`Client::due_invoices`].
     ///
     /// Default: the first call for an own charge asks all endpoints. Own charges then stay with the
     /// ledger that most of them have, or to which none objects, and with its restores.
@@ -305,6 +315,13 @@ impl ClientBuilder {
         if !(1..=CONNECTIONS_MAX).contains(&connections) {
             return Err(BuildError::Connections { connections });
         }
+        let net = &self.env.net;
+        let is_on_loopback = endpoints.iter().all(|endpoint| net.is_loopback(endpoint));
+        let lacks_ledger_name = !self.ledger.is_setting() && !is_on_loopback;
+        // The application's loop would catch the error of each charge, and charge nothing.
+        if lacks_ledger_name && !self.provider.is_empty() {
+            return Err(BuildError::NoLedgerName);
+        }
         if endpoints.len() == 1 {
             self.ledger.end_search();
         }
@@ -334,6 +351,7 @@ impl ClientBuilder {
             copies: Copies::default(),
             sends: Sends::new(self.max_sends),
             provider: self.provider,
+            lacks_ledger_name,
         };
         Ok(Client {
             inner: Arc::new(inner),
@@ -399,6 +417,11 @@ pub enum BuildError {
         /// As it was given.
         connections: usize,
     },
+    /// The client names a provider, and so makes own charges, but has no [`ClientBuilder::ledger`].
+    #[error(
+        "own charges need the ledger's name unless all endpoints are on loopback, because another ledger would permit each charge again: give ClientBuilder::ledger the name that `billingctl cluster status` shows"
+    )]
+    NoLedgerName,
 }
 
 /// Nothing was sent, so nothing was applied.

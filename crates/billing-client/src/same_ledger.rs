@@ -2,7 +2,8 @@
 //! invoices are paid, and permit each charge again.
 //!
 //! With a setting, every call names the ledger, and every answer must. Without one, the calls for
-//! own charges name the ledger that `find_ledger.rs` has found.
+//! own charges name the ledger that `find_ledger.rs` has found. A new process could then find
+//! another ledger, so such a client charges only on loopback.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -40,6 +41,11 @@ impl LedgerName {
             is_setting: true,
             ..LedgerName::default()
         }
+    }
+
+    /// Whether the application has given the name.
+    pub fn is_setting(&self) -> bool {
+        self.is_setting
     }
 
     /// See [`crate::ClientBuilder::one_ledger`].

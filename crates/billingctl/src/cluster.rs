@@ -149,6 +149,18 @@ impl Cluster {
         }
     }
 
+    /// As [`Cluster::client`], for the commands that lead to own charges. Connects to no node if
+    /// they need `--ledger`.
+    pub async fn client_for_charges(&self) -> Result<Client, Problem> {
+        if self.configured_client()?.lacks_ledger_name() {
+            return Err(Problem::failed(
+                "own charges need the ledger's name unless all endpoints are on loopback, because another ledger would permit each charge again",
+                "pass --ledger, or set BILLINGCTL_LEDGER, to the ledger name that `billingctl cluster status` shows",
+            ));
+        }
+        self.client().await
+    }
+
     /// Whether no node accepts connections now, but one may later. False if the credentials or all
     /// addresses are wrong: [`Cluster::client`] then fails with the reason.
     pub async fn is_down(&self) -> bool {

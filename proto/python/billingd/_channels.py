@@ -156,6 +156,7 @@ class Channels:
         if token is not None and token_file:
             raise ValueError("token and token_file exclude each other")
         self.endpoints = endpoints
+        self._is_on_loopback = all(map(_is_loopback, endpoints))
         self.ledger = LedgerName(ledger)
         self.closed = False
         # The program may change its working directory. Links stay, since a renewal may move them.
@@ -163,12 +164,17 @@ class Channels:
             Path(file).absolute() if file else None for file in (cacert, cert, key, token_file)
         )
         self._token = self._read_token() if token is None else _checked(token)
-        if self._token and not cacert and not all(map(_is_loopback, endpoints)):
+        if self._token and not cacert and not self._is_on_loopback:
             raise ValueError("without cacert, a token is sent only to loopback addresses")
         self._pems = self._read_pems()
         self._read_at = now()
         self._warning = ""
         self._opened: _Opened | None = None
+
+    @property
+    def lacks_ledger_name(self) -> bool:
+        """Whether own charges need a ledger's name that the client was not given."""
+        return not (self.ledger.is_setting or self._is_on_loopback)
 
     def close(self) -> None:
         self.closed = True

@@ -85,9 +85,10 @@ class Client:
         token_file: a file with that token.
         timeout: for how many seconds a call is retried, such as an acquire or a release. A call
             that waits for its turn counts them from the cluster's last answer to this client.
-        ledger: the name that `billingctl cluster status` shows. Set it in production: the client
-            then uses no node of another ledger. Default: own charges stay with the ledger that
-            answers first.
+        ledger: the name that `billingctl cluster status` shows. The client then uses no node of
+            another ledger. Unless all endpoints are on loopback, `provider`, charges, submissions,
+            `run` and `due_invoices` raise `ValueError` without it. Default: own charges stay with
+            the ledger that answers first.
         provider: your name for the payment provider, the same in all instances. The cluster
             pauses new attempts during that provider's outage. Default: none. All calls without a
             name count as one provider.
@@ -97,9 +98,14 @@ class Client:
         """
         listed = endpoints.split(",") if isinstance(endpoints, str) else endpoints
         addresses = list(dict.fromkeys(checked_text("endpoint", one).strip() for one in listed))
-        self._nodes = Nodes(Channels(addresses, cacert, cert, key, token, token_file, ledger))
+        channels = Channels(addresses, cacert, cert, key, token, token_file, ledger)
+        self._nodes = Nodes(channels)
+        self._lacks_ledger_name = channels.lacks_ledger_name
         self._holder = checked_holder(holder)
         self._provider = checked_provider(provider)
+        if self._provider:
+            # The application's loop would catch the error of each charge, and charge nothing.
+            self._require_ledger_name()
         self._timeout = checked_seconds("timeout", timeout)
         self._running = RunningCharges()
         self._sends = SendLimit(checked_count("max_sends", max_sends), self._running)
@@ -315,6 +321,7 @@ class Client:
             may name another one. Default: the recorded time, or else now.
         provider: the name for which the invoice is due. Default: the client's.
         """
+        self._require_ledger_name()
         fields = {
             "total_minor": checked_total(total_minor),
             "currency": checked_text("currency", currency),
@@ -366,8 +373,8 @@ class Client:
         max_handlers: how many handlers run at once. No two of them have the same id.
         provider: only the invoices of this provider. Default: the client's.
 
-        Raises `Refused` if the cluster refuses the credentials or an argument, and `Unavailable` if
-        the endpoints have another ledger.
+        Raises `Refused` if the cluster refuses the credentials or an argument, `Unavailable` if the
+        endpoints have another ledger, and `ValueError` if the client needs its `ledger`.
         """
         if callable(handler) and is_async(handler):
             raise TypeError("handler would not be awaited: use `await client.run_async(...)`")
@@ -705,7 +712,16 @@ class Client:
             raise TypeError("on_lost is not awaited: pass a plain function, such as `task.cancel`")
         return Request(self._nodes, self._holder, self._timeout, invoice_id, ttl, wait, on_lost)
 
+    def _require_ledger_name(self) -> None:
+        if self._lacks_ledger_name:
+            raise ValueError(
+                "own charges need the ledger's name unless all endpoints are on loopback, because"
+                " another ledger would permit each charge again: give the client the `ledger` that"
+                " `billingctl cluster status` shows"
+            )
+
     def _due_query(self, prefix: str, provider: str | None) -> DueQuery:
+        self._require_ledger_name()
         provider = checked_provider(provider) or self._provider
         return DueQuery(self._nodes, self._timeout, provider, checked_text("prefix", prefix))
 
@@ -743,6 +759,7 @@ class Client:
         provider: str | None,
     ) -> ChargeRequest:
         """Refuses wrong arguments before anything is sent."""
+        self._require_ledger_name()
         if not callable(send) or is_generator(send):
             raise TypeError("send must be a function that charges when it is called")
         if look_up is not None:

@@ -2,7 +2,8 @@
 invoices are paid, and permit each charge again.
 
 With a setting, every call names the ledger, and every answer must. Without one, the calls for own
-charges and events name the ledger that has answered the first of them.
+charges and events name the ledger that has answered the first of them. A new process could then
+meet another ledger, so such a client charges only on loopback.
 """
 
 import re

@@ -20,7 +20,8 @@ MOMENT = timedelta(seconds=1)
 News = PaymentStatus | Returned | Refunded | Reversed
 Dated = tuple[News, datetime | None]
 
-billing = Client(os.environ["BILLINGD_ENDPOINTS"])
+# The ledger's name is required unless all endpoints are on loopback.
+billing = Client(os.environ["BILLINGD_ENDPOINTS"], ledger=os.environ.get("BILLINGD_LEDGER"))
 
 
 @dataclass(frozen=True, kw_only=True)

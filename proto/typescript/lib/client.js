@@ -116,6 +116,7 @@ class Client {
   #provider;
   #warn;
   #sends;
+  #lacksLedgerName;
   #running = new RunningCharges();
 
   /**
@@ -144,6 +145,9 @@ class Client {
     this.#sends = new SendLimit(given.maxSends ?? SENDS_DEFAULT);
     const transport = new Transport(endpoints, given, this.#warn);
     this.#nodes = new Nodes(transport, given.ledger, given.timeoutMs ?? TIMEOUT_MS_DEFAULT);
+    this.#lacksLedgerName = given.ledger === undefined && !transport.isOnLoopback;
+    // The application's loop would catch the error of each charge, and charge nothing.
+    if (given.provider !== undefined) this.#requireLedgerName();
   }
 
   /**
@@ -151,6 +155,7 @@ class Client {
    * @param {api.ChargeRequest} options
    */
   async chargeOnce(invoiceId, options) {
+    this.#requireLedgerName();
     const defaults = { holder: this.#holder, provider: this.#provider };
     const given = checkCharge(check.id("invoiceId", invoiceId), options, defaults);
     const running = this.#running;
@@ -170,6 +175,7 @@ class Client {
 
   /** @type {api.Client["submitOwnInvoice"]} */
   async submitOwnInvoice(invoiceId, options) {
+    this.#requireLedgerName();
     const given = check.options(options, {
       totalMinor: check.total,
       currency: check.text,
@@ -192,11 +198,13 @@ class Client {
 
   /** @type {api.Client["dueInvoices"]} */
   async dueInvoices(options) {
+    this.#requireLedgerName();
     return dueInvoices({ ...this.#parts(), nodes: this.#openNodes() }, options);
   }
 
   /** @type {api.Client["run"]} */
   async run(handler, options) {
+    this.#requireLedgerName();
     return run(this.#parts(), handler, options);
   }
 
@@ -356,6 +364,14 @@ class Client {
   async close() {
     await this.drain();
     this.#nodes.close();
+  }
+
+  #requireLedgerName() {
+    if (!this.#lacksLedgerName) return;
+    const rule = "own charges need the ledger's name unless all endpoints are on loopback";
+    const why = "another ledger would permit each charge again";
+    const advice = "give the client the `ledger` that `billingctl cluster status` shows";
+    throw new RangeError(`${rule}, because ${why}: ${advice}`);
   }
 
   #parts() {

@@ -56,6 +56,11 @@ function parseEndpoints(endpoints, defaultScheme) {
   return [...new Set(origins)];
 }
 
+/** @param {string} url */
+function isLoopback(url) {
+  return LOOPBACK.test(new URL(url).hostname);
+}
+
 /**
  * @param {IncomingMessage} response
  * @param {number} lengthMax
@@ -94,13 +99,14 @@ class Transport {
    */
   constructor(endpoints, { cacert, cert, key, token, tokenFile }, warn) {
     this.endpoints = parseEndpoints(endpoints, cacert ? "https" : "http");
+    this.isOnLoopback = this.endpoints.every(isLoopback);
     const plain = this.endpoints.filter((endpoint) => endpoint.startsWith("http:"));
     if (Boolean(cert) !== Boolean(key) || (cert && !cacert)) {
       throw new RangeError("cert and key need each other, and cacert");
     }
     if (cacert && plain.length > 0) throw new RangeError("with cacert, each URL must be https://");
     if (token && tokenFile) throw new RangeError("token and tokenFile exclude each other");
-    if ((token || tokenFile) && !plain.every((url) => LOOPBACK.test(new URL(url).hostname))) {
+    if ((token || tokenFile) && !plain.every(isLoopback)) {
       throw new RangeError("without TLS, a token is sent only to loopback addresses");
     }
     // Node's own options take the PEM text. The error for a missing file would print that key.

@@ -376,8 +376,10 @@ async fn the_loop_of_the_manual_sends_one_request_although_a_second_reply_is_los
     }
     let programs = binary("billingctl")?.with_file_name("");
     let path = format!("{}:{}", programs.display(), std::env::var("PATH")?);
+    let ledger = shop.cluster.client.ledger(false).await?.ledger_name;
     for id in ["a", "b"] {
         let mut command = Command::new("sh");
+        command.env("BILLINGCTL_LEDGER", &ledger);
         command.args(["-c", collect, "collect.sh", id]);
         command.env("PATH", &path).env("PROVIDER_URL", &url);
         command.env("no_proxy", "127.0.0.1");

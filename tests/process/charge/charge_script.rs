@@ -296,6 +296,29 @@ async fn a_due_id_is_handed_out_once_and_only_for_its_provider_and_prefix() -> R
 }
 
 #[tokio::test]
+async fn beyond_loopback_a_charge_needs_the_ledgers_name() -> Result<()> {
+    let shop = Shop::start(1).await?;
+    // This spelling leads to our node, but billingctl does not take it for a loopback address.
+    let endpoint = shop.cluster.endpoint(1).replace("127.0.0.1", "127.1");
+    let ledger = shop.cluster.client.ledger(false).await?.ledger_name;
+    let charge = format!("billingctl --endpoints {endpoint} charge");
+    let script = format!("{TAKE}; {CHARGED}");
+    let named = format!("--ledger {ledger}");
+    for (flag, code, words, books) in [
+        ("", 2, &["BILLINGCTL_LEDGER"][..], ""),
+        (named.as_str(), 0, &[][..], "a 4900\n"),
+    ] {
+        let line = format!("{charge} run a {flag} {INVOICE} -- sh -c");
+        let mut running = shop.spawn(&line, Some(&script))?;
+        running.expect_exit(code, words).await?;
+        assert_eq!(shop.read("books"), books);
+        let mut asking = shop.spawn(&format!("{charge} due {flag}"), None)?;
+        asking.expect_exit(code, words).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
 #[ignore = "long"]
 async fn after_a_part_payment_the_caller_names_what_is_due() -> Result<()> {
     let shop = Shop::start(1).await?;

@@ -185,6 +185,12 @@ async fn a_value_of_another_type_works_or_raises_and_loses_no_payment() -> Resul
 
 #[tokio::test]
 #[ignore = "needs Python"]
+async fn the_client_refuses_by_itself_what_no_repeat_could_mend() -> Result<()> {
+    passes_with_one_node("refusals.py").await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
 async fn a_stopped_client_begins_no_charge_and_waits_for_the_running_ones() -> Result<()> {
     passes_with_one_node("stopping.py").await
 }

@@ -62,6 +62,7 @@ impl Client {
     /// changes comes again after ten seconds, and then at doubling intervals of up to an hour. An id
     /// that two callers get does no harm. If a node fails, the call goes on at another one.
     pub async fn due_invoices(&self, options: &DueOptions) -> Result<Vec<String>, Failure> {
+        self.require_ledger_name()?;
         let mut request = options.request.clone();
         if request.provider.is_empty() {
             request.provider.clone_from(&self.inner.provider);

@@ -97,6 +97,7 @@ impl Client {
         &self,
         invoice: OwnSubmission,
     ) -> Result<v1::OwnInvoice, Failure> {
+        self.require_ledger_name()?;
         let OwnSubmission(mut request) = invoice;
         if request.provider.is_empty() {
             request.provider.clone_from(&self.inner.provider);

@@ -82,8 +82,19 @@ impl Client {
             .await
     }
 
+    /// Refuses a call that leads to charges, if any ledger could answer it.
+    fn require_ledger_name(&self) -> Result<(), Failure> {
+        if self.lacks_ledger_name() {
+            let bound = "the name that `billingctl cluster status` shows, unless all endpoints are \
+                         on loopback";
+            return Err(Failure::Rejected(OutOfBounds::new("ledger", bound).into()));
+        }
+        Ok(())
+    }
+
     /// Checks what a node of version 0.8 would not, and waits for the call's turn.
     async fn admit(&self, charge: &OwnCharge) -> Result<SendPlace<'_>, ChargeError> {
+        self.require_ledger_name().map_err(ChargeError::NotBegun)?;
         if charge.request.at_most_minor.is_some() && charge.request.amount_minor.is_some() {
             let both = OutOfBounds::new("at_most_minor", "unset if amount_minor is set");
             return Err(ChargeError::NotBegun(Failure::Rejected(both.into())));

@@ -75,7 +75,8 @@ impl Client {
     /// log does not get the text of your error, because it can contain a secret.
     ///
     /// The run outlasts a cluster that is down or too old. It fails only for invalid options,
-    /// refused credentials, or endpoints of another ledger.
+    /// refused credentials, endpoints of another ledger, or a missing
+    /// [`crate::ClientBuilder::ledger`].
     pub async fn run<Handled>(
         &self,
         handler: impl Fn(String) -> Handled,

@@ -61,13 +61,13 @@ fn node(script: Script) -> Result<(SharedScript, Client)> {
         Ok(v1::FinishResponse { state })
     });
     let mut server = FakeServer::default();
-    server.add_node("a:1", answers);
+    server.add_node("127.0.0.1:1", answers);
     let env = Env {
         clock: PausedClock::start(),
         net: Arc::new(server),
         ..Env::real()
     };
-    let builder = Client::builder().env(env).endpoints(["a:1"]);
+    let builder = Client::builder().env(env).endpoints(["127.0.0.1:1"]);
     Ok((script, builder.unary_only(true).build()?))
 }
 

@@ -8,6 +8,7 @@ mod leases;
 mod look_ups;
 mod own_charges;
 mod pipeline;
+mod refusals;
 mod release;
 mod runs;
 mod sessions;

@@ -15,7 +15,7 @@ use v1::finish_request::Outcome;
 
 use crate::fake::{Fault, PausedClock, SECOND};
 
-const NODES: [&str; 3] = ["a:1", "b:1", "c:1"];
+const NODES: [&str; 3] = ["127.0.0.1:1", "127.0.0.2:1", "127.0.0.3:1"];
 const OPEN_CALLS_MAX: usize = 256;
 const SEND_WINDOW: Duration = Duration::from_secs(10);
 const DEADLINE: Duration = Duration::from_secs(10);

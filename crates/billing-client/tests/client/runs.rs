@@ -22,7 +22,7 @@ use crate::fake::{Fault, PausedClock, SECOND};
 
 type AnyError = Box<dyn Error + Send + Sync>;
 
-const NODES: [&str; 3] = ["a:1", "b:1", "c:1"];
+const NODES: [&str; 3] = ["127.0.0.1:1", "127.0.0.2:1", "127.0.0.3:1"];
 const HOUR: Duration = Duration::from_hours(1);
 
 /// What the nodes have to hand out, and the requests that they have got.

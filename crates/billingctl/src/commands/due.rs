@@ -15,7 +15,7 @@ pub async fn run(mut context: Context<'_, '_>, args: Due) -> Result<Exit, Proble
         .prefix(&args.prefix.unwrap_or_default())
         .limit(args.limit)
         .wait(args.wait.unwrap_or_default());
-    let client = context.cluster.client().await?;
+    let client = context.cluster.client_for_charges().await?;
     let ids = client.due_invoices(&options).await?;
     if context.options.output == Format::Table {
         // A script reads these lines, so they get no header.

@@ -21,6 +21,11 @@ pub trait Net: Send + Sync + 'static {
 
     /// Listens on `address`. Port 0 stands for any free port.
     fn listen(&self, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Listener>>>;
+
+    /// Whether a connection to `address` stays on this machine. Resolves no name but `localhost`.
+    fn is_loopback(&self, address: &str) -> bool {
+        loopback_or_insecure(address, false).is_ok()
+    }
 }
 
 /// A bound listening socket.

@@ -36,6 +36,12 @@ impl Net for SimNet {
             Ok(Box::new(SimListener { listener, clock }) as Box<dyn Listener>)
         })
     }
+
+    /// No connection leaves the simulation's process. So its clients charge without the ledger's
+    /// name, and their search for the ledger runs under faults too.
+    fn is_loopback(&self, _address: &str) -> bool {
+        true
+    }
 }
 
 struct SimListener {

@@ -126,7 +126,8 @@ class Shop:
 def common() -> Iterator[Any]:
     """The recipes' shared module, with a client of a new node."""
     with billingd.testing.start_node() as node, pytest.MonkeyPatch.context() as patch:
-        for name, value in {**SETTINGS, "BILLINGD_ENDPOINTS": node.endpoint}.items():
+        cluster = {"BILLINGD_ENDPOINTS": node.endpoint, "BILLINGD_LEDGER": node.ledger}
+        for name, value in (SETTINGS | cluster).items():
             patch.setenv(name, value)
         module = importlib.import_module("recipes.common")
         with module.billing:

@@ -28,7 +28,7 @@ use crate::{
 pub async fn run(mut context: Context<'_, '_>, run: Run) -> Result<Exit, Problem> {
     require_linux("charge run")?;
     let charge = own_charge(&run)?;
-    let client = context.cluster.client().await?;
+    let client = context.cluster.client_for_charges().await?;
     let mut arrivals = listen().await?;
     let folder = tempfile::Builder::new()
         .prefix("billingctl-charge-")

@@ -73,6 +73,10 @@ impl Net for LossyNet {
     fn listen(&self, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Listener>>> {
         SimNet(self.machine.clock.clone()).listen(address)
     }
+
+    fn is_loopback(&self, address: &str) -> bool {
+        SimNet(self.machine.clock.clone()).is_loopback(address)
+    }
 }
 
 struct LossyConnection {

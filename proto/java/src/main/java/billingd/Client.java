@@ -12,6 +12,10 @@ import java.util.Objects;
  * clears its thread's interrupt flag.
  */
 public final class Client implements AutoCloseable {
+    static final String NEEDS_LEDGER_NAME = "own charges need the ledger's name unless all"
+            + " endpoints are on loopback, because another ledger would permit each charge again:"
+            + " give the client the `ledger` that `billingctl cluster status` shows";
+
     private final Nodes nodes;
     private final String holder;
     /** Null if the client names none. */
@@ -19,16 +23,18 @@ public final class Client implements AutoCloseable {
     /** The fields of a Begin that a request may leave out. */
     private final Json chargeDefaults;
 
+    private final boolean lacksLedgerName;
     private final SendLimit sends;
     private final RunningCharges running = new RunningCharges();
     private final Thread atExit = new Thread(this::finishReports, "billingd exit");
     private volatile boolean isClosed;
 
     /** The provider may be null. */
-    Client(Nodes nodes, String holder, String provider, int maxSends) {
+    Client(Nodes nodes, String holder, String provider, int maxSends, boolean lacksLedgerName) {
         this.nodes = nodes;
         this.holder = holder;
         this.provider = provider;
+        this.lacksLedgerName = lacksLedgerName;
         this.sends = new SendLimit(maxSends, SendLimit.STANDSTILL_MAX);
         this.chargeDefaults = new Json().put("holder", holder).put("provider", provider);
         try {
@@ -66,6 +72,7 @@ public final class Client implements AutoCloseable {
     public ChargeResponse charge(ChargeRequest request, ChargeFunction send) throws Exception {
         Objects.requireNonNull(request, "request");
         Objects.requireNonNull(send, "send");
+        requireLedgerName();
         PostRetries.refuseIfEnabled();
         RunningCharges.Work call = running.addCall();
         try {
@@ -86,6 +93,7 @@ public final class Client implements AutoCloseable {
      * again each day.
      */
     public OwnInvoice submitOwnInvoice(SubmitRequest request) {
+        requireLedgerName();
         Json fields = Objects.requireNonNull(request, "request").fields(provider);
         return Wire.invoice(call("charges/submit-own-invoice", fields));
     }
@@ -98,6 +106,7 @@ public final class Client implements AutoCloseable {
      * <p>It returns after {@link #stop}. It always waits for its handlers, also before it throws.
      *
      * @throws Refused for a wrong argument, another ledger or a refused token
+     * @throws IllegalStateException if the client needs its {@link ClientBuilder#ledger}
      * @throws Interrupted after an interrupt, which does not reach the handlers
      */
     public void run(InvoiceHandler handler) {
@@ -106,12 +115,12 @@ public final class Client implements AutoCloseable {
 
     /** The same, for the ids that begin with {@code prefix}, in up to so many threads. */
     public void run(InvoiceHandler handler, String prefix, int maxHandlers) {
-        new Runner(new DueInvoices(nodes, prefix, provider), running, handler, maxHandlers).run();
+        new Runner(due(prefix, provider), running, handler, maxHandlers).run();
     }
 
     /** The same, for another provider than the client's. */
     public void run(InvoiceHandler handler, String prefix, int maxHandlers, String provider) {
-        var due = new DueInvoices(nodes, prefix, Arguments.provider(provider));
+        var due = due(prefix, Arguments.provider(provider));
         new Runner(due, running, handler, maxHandlers).run();
     }
 
@@ -126,13 +135,13 @@ public final class Client implements AutoCloseable {
      */
     public List<String> dueInvoices(String prefix, int limit, Duration waitTime) {
         refuseIfClosed();
-        return new DueInvoices(nodes, prefix, provider).ask(limit, waitTime);
+        return due(prefix, provider).ask(limit, waitTime);
     }
 
     /** The same, for another provider than the client's. */
     public List<String> dueInvoices(String prefix, int limit, Duration waitTime, String provider) {
         refuseIfClosed();
-        return new DueInvoices(nodes, prefix, Arguments.provider(provider)).ask(limit, waitTime);
+        return due(prefix, Arguments.provider(provider)).ask(limit, waitTime);
     }
 
     /** Returns up to 100 due ids, and does not wait. */
@@ -394,6 +403,17 @@ public final class Client implements AutoCloseable {
     private void finishReports() {
         Log.noteExit();
         running.finishReports();
+    }
+
+    private DueInvoices due(String prefix, String provider) {
+        requireLedgerName();
+        return new DueInvoices(nodes, prefix, provider);
+    }
+
+    private void requireLedgerName() {
+        if (lacksLedgerName) {
+            throw new IllegalStateException(NEEDS_LEDGER_NAME);
+        }
     }
 
     private void refuseIfClosed() {

@@ -34,8 +34,10 @@ public final class ClientBuilder {
     }
 
     /**
-     * The name that {@code billingctl cluster status} shows. Set it in production: the client then
-     * uses no node of another ledger. Default: it stays with the ledger of its first call.
+     * The name that {@code billingctl cluster status} shows. The client then uses no node of
+     * another ledger. Unless all endpoints are on loopback, a client with a {@link #provider},
+     * charges, submissions, {@code run} and {@code dueInvoices} throw without it. Default: the
+     * client stays with the ledger of its first call.
      */
     public ClientBuilder ledger(String ledger) {
         Arguments.require(
@@ -120,14 +122,22 @@ public final class ClientBuilder {
             if (endpoint.getScheme().equals("http")) {
                 Arguments.require(cacert == null, "with cacert, each endpoint must be https");
                 Arguments.require(
-                        !hasToken || LOOPBACK.matcher(endpoint.getHost()).matches(),
+                        !hasToken || isLoopback(endpoint),
                         "without https, a token is sent only to loopback addresses");
             }
         }
+        boolean lacksLedgerName =
+                ledger == null && !endpoints.stream().allMatch(ClientBuilder::isLoopback);
+        // The application's loop would catch the exception of each charge, and charge nothing.
+        Arguments.require(provider == null || !lacksLedgerName, Client.NEEDS_LEDGER_NAME);
         Transport transport = new Transport(cacert, cert, key, token, tokenFile);
         String name = holder == null ? ManagementFactory.getRuntimeMXBean().getName() : holder;
         Nodes nodes = new Nodes(endpoints, transport, timeout, ledger);
-        return new Client(nodes, name, provider, maxSends);
+        return new Client(nodes, name, provider, maxSends, lacksLedgerName);
+    }
+
+    private static boolean isLoopback(URI endpoint) {
+        return LOOPBACK.matcher(endpoint.getHost()).matches();
     }
 
     /** The error does not repeat the text, because a URL can contain a password. */
