@@ -53,6 +53,10 @@ impl Case {
         self.has(|step| matches!(step, Step::BookAgain))
     }
 
+    pub fn has_huge_id(&self) -> bool {
+        self.has(|step| matches!(step, Step::RefusesHugeId(_)))
+    }
+
     pub fn has_many_invoices(&self) -> bool {
         self.loads_machine() || self.has_outage()
     }
@@ -60,6 +64,7 @@ impl Case {
     /// Whether a user's own adapter runs it only with `--optional`.
     pub fn is_optional(&self) -> bool {
         self.has_many_invoices()
+            || self.has_huge_id()
             || self.has(|step| {
                 matches!(
                     step,
@@ -158,6 +163,9 @@ pub enum Step {
     Returns(Who),
     /// The instance pays another invoice. A look-up that works proves itself by that payment.
     ChargesAnother(Who),
+    /// The instance calls `charge_once` with an id of a megabyte. It must answer with an error, and
+    /// send no Begin. Needs [`Step::CountRequests`].
+    RefusesHugeId(Who),
     /// The instance calls `charge_once` again and again, until the invoice is listed for a person.
     CallsUntilListed(Who),
     /// Later calls state this total and version.

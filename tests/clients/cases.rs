@@ -55,6 +55,12 @@ pub const CASES: &[Case] = &[
         kept: ONCE,
     },
     Case {
+        name: "id_of_a_megabyte",
+        times: LONG,
+        steps: &[CountRequests(Ana), RefusesHugeId(Ana), Calls(Ana, "paid")],
+        kept: ONCE,
+    },
+    Case {
         name: "decline_and_late_fee",
         times: LONG,
         steps: &[

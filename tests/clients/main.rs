@@ -72,10 +72,14 @@ impl Args {
         if let Some(program) = &self.program {
             return vec![Adapter::Program(program)];
         }
-        let clients = match &self.client {
+        let mut clients = match &self.client {
             Some(client) => vec![client.as_str()],
             None => CLIENTS.to_vec(),
         };
+        if case.has_huge_id() {
+            // Linux starts no program with such an argument.
+            clients.retain(|client| *client != "shell");
+        }
         if case.month().is_some() {
             return clients.into_iter().flat_map(Adapter::with_run).collect();
         }

@@ -170,7 +170,7 @@ impl CaseRun<'_> {
             ensure!(!invoice.needs_person, "a person is needed: {invoice:?}");
         }
         ensure!(
-            self.proxies.values().all(Proxy::has_hit),
+            !self.proxies.values().any(Proxy::has_missed),
             "the network's fault has hit no call"
         );
         let provider = self.provider.state();
@@ -209,6 +209,14 @@ impl CaseRun<'_> {
                 self.tell(who, &command).await?;
                 self.expect_answer(who, "paid").await?;
                 self.provider.state().requests = 0;
+            }
+            Step::RefusesHugeId(who) => {
+                let command = format!("charge {} {TOTAL_MINOR} 1", "x".repeat(1 << 20));
+                self.tell(who, &command).await?;
+                let answer = self.running(who)?.answer().await?;
+                ensure!(answer.starts_with("error"), "the answer is {answer:?}");
+                let requests = self.proxies[&who].requests();
+                ensure!(requests == 0, "the nodes have got {requests} requests");
             }
             Step::CallsUntilListed(who) => {
                 while !self.invoice().await?.needs_person {

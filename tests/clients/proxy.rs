@@ -72,6 +72,8 @@ impl Loss {
 #[derive(Default)]
 struct Fault {
     active: Option<(Method, Loss)>,
+    /// False: the proxy only counts.
+    is_planned: bool,
     has_hit: bool,
 }
 
@@ -122,6 +124,7 @@ impl Proxy {
     pub fn disturb(&self, method: Method, loss: Loss) {
         self.fault.send_replace(Fault {
             active: Some((method, loss)),
+            is_planned: true,
             has_hit: false,
         });
     }
@@ -137,6 +140,12 @@ impl Proxy {
 
     pub fn has_hit(&self) -> bool {
         self.fault.borrow().has_hit
+    }
+
+    /// Whether the proxy has had a fault that has hit no call.
+    pub fn has_missed(&self) -> bool {
+        let fault = self.fault.borrow();
+        fault.is_planned && !fault.has_hit
     }
 }
 

@@ -31,6 +31,7 @@ use crate::{
     nodes::Node,
     pipe::PipeResult,
     pipelined::Pipelined,
+    request_size::check_size,
     unary::{self, Unary},
     wait::BackOff,
 };
@@ -217,7 +218,9 @@ impl Client {
         limits: TimeLimits,
         request: R,
     ) -> Result<Reply<R::Response>, Failure> {
-        let reply = self.call_encoded(R::METHOD, R::PATH, repeat, limits, request.encoded());
+        let request = request.encoded();
+        check_size(request.len())?;
+        let reply = self.call_encoded(R::METHOD, R::PATH, repeat, limits, request);
         let decode = |response| R::decoded(response).map_err(Failure::from);
         reply.await?.try_map(decode)
     }
@@ -234,7 +237,8 @@ impl Client {
         Box::pin(self.call_with(method, repeat, limits, request, send))
     }
 
-    /// As [`Client::call`] for methods with streams: `send` makes the call.
+    /// As [`Client::call`] for methods with streams: `send` makes the call. The caller checks the
+    /// request's size.
     pub(crate) async fn call_with<Req, Resp, Sent>(
         &self,
         method: &'static str,
@@ -263,10 +267,12 @@ impl Client {
         limits: TimeLimits,
         request: R,
     ) -> Result<Reply<R::Response>, Failure> {
+        check_size(request.encoded_len())?;
         self.call_copies::<R, _>(repeat, limits, || &request).await
     }
 
-    /// As [`Client::call_pipelined`]. `next_copy` returns the request for each attempt.
+    /// As [`Client::call_pipelined`]. `next_copy` returns the request for each attempt. The caller
+    /// checks its size.
     pub(crate) async fn call_copies<R: Pipelined, C: Borrow<R>>(
         &self,
         repeat: Repeat,

@@ -4,9 +4,11 @@
 use std::time::Duration;
 
 use billing_proto::{Failure, status, v1};
+use prost::Message;
 
 use crate::calls::Repeat;
 use crate::client::Client;
+use crate::request_size::check_size;
 use crate::unary::{self, Unary};
 
 unary::unary! {
@@ -74,6 +76,7 @@ impl Client {
         request: v1::ReadEventsRequest,
         wait: Duration,
     ) -> Result<v1::ReadEventsResponse, Failure> {
+        check_size(request.encoded_len())?;
         let clock = &self.inner.env.clock;
         let begun_at = clock.monotonic();
         let send = |channel, mut request: v1::ReadEventsRequest| {

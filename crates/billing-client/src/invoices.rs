@@ -8,11 +8,13 @@ use billing_proto::{
 };
 use billing_types::FencingToken;
 use futures::Stream;
+use prost::Message;
 
 use crate::{
     calls::{BoxedCall, Repeat},
     client::Client,
     leases::millis,
+    request_size::check_size,
 };
 
 crate::unary::unary! {
@@ -112,6 +114,9 @@ impl Client {
                 .collect();
             if chunk.is_empty() {
                 return Ok(());
+            }
+            for request in &chunk {
+                check_size(request.encoded_len())?;
             }
             let count = chunk.len() as u64;
             let mut response = self.submit_chunk(chunk).await?.value;

@@ -103,6 +103,7 @@ mod pipe;
 mod pipelined;
 mod release;
 mod reports;
+mod request_size;
 mod rest;
 mod rows;
 mod same_cluster;

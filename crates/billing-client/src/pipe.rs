@@ -33,11 +33,6 @@ const QUEUED_MAX: usize = 16_384;
 /// Requests that are sent and not answered, except acquires that may wait for a lease. Further ones
 /// stay in our queue, where a keep-alive can overtake them; in the connection it could not.
 const UNANSWERED_MAX: usize = 2_048;
-/// The largest message that a node accepts. A larger one would break the stream for all its
-/// requests.
-const REQUEST_BYTES_MAX: usize = 512 << 10;
-/// The longest encoding of a tag.
-const TAG_BYTES_MAX: usize = 11;
 
 /// A connection's stream of one kind. It is opened on first use, and again after it has ended.
 pub(crate) struct PipeSlot<K: StreamKind>(Mutex<Option<Arc<Pipe<K>>>>);
@@ -151,9 +146,9 @@ impl<K: StreamKind> Pipe<K> {
     }
 
     /// Sends the request and waits for its response, for `timeout` at most. Fails at once if the
-    /// request is too large, the queue is full, or the stream has ended. After a time-out, or when
-    /// this future is dropped, a request that is still queued is never sent, and one that may wait
-    /// for a lease is cancelled at the node.
+    /// queue is full, or the stream has ended. After a time-out, or when this future is dropped, a
+    /// request that is still queued is never sent, and one that may wait for a lease is cancelled
+    /// at the node.
     pub async fn call(
         &self,
         clock: &dyn Clock,
@@ -230,12 +225,6 @@ impl<K: StreamKind> SharedPipe<K> {
         request: K::Request,
         delivery: Delivery,
     ) -> Result<(u64, PendingResult<K>), Box<PipeResult<K>>> {
-        let bytes = TAG_BYTES_MAX + K::bytes(&request);
-        if bytes > REQUEST_BYTES_MAX {
-            let large = format!("the request has {bytes} bytes, at most {REQUEST_BYTES_MAX} fit");
-            let failure = Failure::NotApplied(Status::out_of_range(large));
-            return Err(Box::new(PipeResult::Failed(failure)));
-        }
         self.change(|state| {
             if let Some(end) = &state.end {
                 return Err(Box::new(end.for_unsent()));

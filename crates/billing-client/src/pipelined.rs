@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// A request that can travel over a shared stream.
-pub(crate) trait Pipelined: Clone + Send + Sync + 'static {
+pub(crate) trait Pipelined: prost::Message + Clone + 'static {
     /// The method's name, for messages and logs.
     const METHOD: &'static str;
     type Response: Send + 'static;

@@ -28,9 +28,6 @@ pub(crate) trait StreamKind: 'static {
 
     fn tagged(tag: u64, request: Self::Request) -> Self::Outgoing;
 
-    /// Returns the size of the encoded request.
-    fn bytes(request: &Self::Request) -> usize;
-
     /// Returns the request that ends the wait of another one. None: no request of this kind waits.
     fn cancel(tag: u64) -> Option<Self::Request>;
 
@@ -68,10 +65,6 @@ impl StreamKind for Pipeline {
         v1::PipelineRequest { tag, request }
     }
 
-    fn bytes(request: &Self::Request) -> usize {
-        request.encoded_len()
-    }
-
     fn cancel(cancelled_tag: u64) -> Option<Self::Request> {
         Some(Self::Request::Cancel(v1::CancelRequest { cancelled_tag }))
     }
@@ -107,10 +100,6 @@ impl StreamKind for ChargeStream {
             tag,
             request: Some(request),
         }
-    }
-
-    fn bytes(request: &Self::Request) -> usize {
-        request.encoded_len()
     }
 
     fn cancel(_: u64) -> Option<Self::Request> {

@@ -8,11 +8,13 @@ use billing_proto::{
     v1::{self, lease_service_client::LeaseServiceClient, watch_leases_response::Part},
 };
 use futures::Stream;
+use prost::Message;
 use tonic::{Status, Streaming};
 
 use crate::{
     calls::{BoxedCall, Repeat},
     client::Client,
+    request_size::check_size,
     unary::missing,
     wait::received_within,
 };
@@ -110,7 +112,11 @@ impl Client {
             LeaseServiceClient::new(channel).watch_leases(request).await
         };
         let limits = self.time_limits();
-        Box::pin(self.call_with("WatchLeases", Repeat::Freely, limits, request, send))
+        Box::pin(async move {
+            check_size(request.encoded_len())?;
+            self.call_with("WatchLeases", Repeat::Freely, limits, request, send)
+                .await
+        })
     }
 }
 

@@ -36,6 +36,8 @@ _NEEDS_UPGRADE = (
     "the cluster is too old for this call, and has changed nothing: upgrade all its nodes. "
     "This client needs version 0.8 or later"
 )
+# A node fails a larger request without a refusal, so the call would repeat it until its time-out.
+_REQUEST_BYTES_MAX = 512 * 1024
 _NEXT_NODE_AFTER_FAILURE_S = 0.05
 # The pause before a node is asked again that has turned the client away.
 SAME_NODE_AFTER_DENIAL_S = 0.5
@@ -309,7 +311,7 @@ class Nodes:
             if os.getpid() != traffic.pid:  # Under gevent, a fork copies the caller.
                 raise RuntimeError("this call belongs to the parent of this forked process")
             sent_at[node] = now()
-            copies[node] = self._channels.send(node, path, call.request(), until - now())
+            copies[node] = self._channels.send(node, path, _checked(call.request()), until - now())
             copies[node].add_done_callback(lambda _: finished.put(node))
             self._channels.keep_thread(node, copies[node])
 
@@ -392,6 +394,14 @@ class _Pauses:
         elif reply.is_full:
             self._until[node] = now() + self._back_off[node] * _jitter.uniform(0.5, 1)
             self._back_off[node] = min(2 * self._back_off[node], _FULL_NODE_PAUSE_S_MAX)
+
+
+def _checked(request: bytes) -> bytes:
+    """Refuses a request that no node takes, as the ledger refuses an id that is too long."""
+    if len(request) > _REQUEST_BYTES_MAX:
+        why = f"an id or a text is too long: a request has at most {_REQUEST_BYTES_MAX} bytes"
+        raise Refused("INVALID_ARGUMENT", why)
+    return request
 
 
 def _status_call(stop: Flag) -> _Call:

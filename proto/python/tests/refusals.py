@@ -4,11 +4,13 @@ import asyncio
 import unittest
 from collections.abc import Callable
 from functools import partial
+from typing import Any
 from unittest import mock
 
 import billingd
 from billingd._channels import Channels
 from charging import DEBT, Charging
+from support import PATIENCE
 
 NEEDS_NAME = "need the ledger's name"
 
@@ -55,6 +57,40 @@ class LedgerName(Charging):
             with billingd.Client(endpoints, ledger=ledger, provider="acme") as client:
                 for call in self.own_charges(client):
                     self.assertRaises(Sent, call)
+
+
+class LongTexts(Charging):
+    def test_each_call_is_refused_at_each_length(self) -> None:
+        client, send = self.client, self.provider.charge
+        money: dict[str, Any] = {"id": "t-1", "amount_minor": 100, "currency": "EUR"}
+        calls: list[Callable[[str], object]] = [
+            lambda text: client.charge_once(text, **DEBT, send=send),
+            lambda text: asyncio.run(
+                client.charge_once_async(text, **DEBT, send=self.provider.charge_async)
+            ),
+            lambda text: self.charge(customer_id=text),
+            lambda text: self.charge(currency=text),
+            lambda text: self.charge(holder=text),
+            lambda text: client.submit_own_invoice(text, **DEBT),
+            lambda text: client.run(print, prefix=text),
+            lambda text: client.due_invoices(prefix=text, wait=PATIENCE),
+            lambda text: client.report_payment(text, billingd.Charged("pay_1")),
+            lambda text: client.report_charged(text, "pay_1"),
+            lambda text: client.record_own_transfer(text, **money),
+            lambda text: client.acquire(text, wait=PATIENCE),
+            lambda text: client.read_events(text, wait=PATIENCE),
+            client.read_events,
+            client.get_own_invoice,
+            client.cancel_own_invoice,
+            client.holder,
+        ]
+        # The node refuses the first two, and the client the last.
+        for length in 20_000, 500_000, 1 << 20:
+            for number, call in enumerate(calls):
+                with self.subTest(length=length, call=number):
+                    words = "^INVALID_ARGUMENT"
+                    self.assertRaisesRegex(billingd.Refused, words, call, "x" * length)
+        self.assertFalse(self.provider.payments)
 
 
 unittest.main()

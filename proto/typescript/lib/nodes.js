@@ -5,7 +5,7 @@
 "use strict";
 
 const { CopyBudget } = require("./copies.js");
-const { ClientStopped, Unavailable } = require("./errors.js");
+const { ClientStopped, Refused, Unavailable } = require("./errors.js");
 const { findLedger } = require("./ledger.js");
 const { refusalOf } = require("./responses.js");
 const { Rotation } = require("./rotation.js");
@@ -49,6 +49,22 @@ const CALLS_PER_LANE_MAX = 32;
 // For how many time-outs a call asks full nodes while they answer other calls. There is a limit,
 // because a cluster with full disks refuses only new work, and does so for long.
 const FULL_NODE_TIMEOUTS_MAX = 6;
+// The longest bodies that a node reads.
+const REQUEST_BYTES_MAX = 4 * 1024;
+const REPORT_BYTES_MAX = 256 * 1024;
+const REPORT_ROUTES = ["charges/finish", "charges/answer-look-up"];
+
+/**
+ * A node closes the connection while a larger request still arrives, so its refusal can get lost.
+ * @param {string} route
+ * @param {object} fields
+ */
+function refuseTooLarge(route, fields) {
+  const bytesMax = REPORT_ROUTES.includes(route) ? REPORT_BYTES_MAX : REQUEST_BYTES_MAX;
+  if (Buffer.byteLength(JSON.stringify(fields)) <= bytesMax) return;
+  const why = `an id or a text is too long: this request has at most ${bytesMax} bytes`;
+  throw new Refused("TOO_LARGE", why);
+}
 
 /**
  * @param {Reply} reply
@@ -123,6 +139,7 @@ class Nodes {
         ? startedAt + waitMs + timeoutMs
         : Math.max(startedAt, this.#budget.lastAnswerAt) + timeoutMs;
     signal?.throwIfAborted();
+    refuseTooLarge(route, fields);
     // No node before version 0.9 has the route of due invoices, so it needs no check.
     let ledger = route === DUE_ROUTE ? this.#ledgerSetting : undefined;
     if (ledger === undefined) {

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Charged } from "billingd";
 import { Nodes } from "../lib/nodes.js";
-import { connect, DEBT, mustNotSend } from "./support.mjs";
+import { connect, DEBT, mustNotSend, serve } from "./support.mjs";
 
 const REMOTE = "127.0.0.1:8101,billingd.invalid:8101";
 const NEEDS_NAME = /RangeError: own charges need the ledger's name/;
@@ -44,4 +44,33 @@ test("the ledger's name or loopback is enough for own charges", async (t) => {
   const named = connect(REMOTE, { provider: "acme", ledger: "shop.1" });
   const local = connect("127.0.0.2:8101,localhost:8101,[::1]:8101", { provider: "acme" });
   for (const call of [named, local].flatMap(ownCharges)) await assert.rejects(call, SENT);
+});
+
+test("an id or a text of a megabyte is refused in each call, and nothing is sent", async () => {
+  let requests = 0;
+  const endpoint = await serve((_, response) => {
+    requests += 1;
+    response.writeHead(401).end("{}");
+  });
+  const client = connect(endpoint, { ledger: "shop.1" });
+  const huge = "x".repeat(1 << 20);
+  const terms = { ...DEBT, send: mustNotSend };
+  for (const call of [
+    () => client.chargeOnce(huge, terms),
+    () => client.chargeOnce("a", { ...terms, customerId: huge }),
+    () => client.chargeOnce("a", { ...terms, holder: huge }),
+    () => client.submitOwnInvoice(huge, DEBT),
+    () => client.run(mustNotSend, { prefix: huge }),
+    () => client.dueInvoices({ prefix: huge }),
+    () => client.reportPayment("a", Charged("pay_1"), { reference: huge }),
+    () => client.reportCharged(huge, "pay_1"),
+    () => client.getOwnInvoice(huge),
+    () => client.retryOwnInvoice("a", { retryId: huge }),
+    () => client.readEvents({ after: huge }),
+    () => client.acquire(huge, { waitMs: Infinity }),
+    () => client.holder(huge),
+  ]) {
+    await assert.rejects(call, { name: "Refused", reason: "TOO_LARGE" }, String(call));
+  }
+  assert.equal(requests, 0);
 });

@@ -7,6 +7,7 @@ use billing_proto::v1::{ChargeReason, begin_response};
 use billing_proto::{Failure, v1};
 use billing_types::Rejection;
 use billing_types::limits::OWN_TTL_MS;
+use prost::Message;
 use tokio::runtime::Handle;
 
 use super::types::{OwnCharge, Permission};
@@ -15,6 +16,7 @@ use crate::client::Client;
 use crate::guard::REISSUES_MAX;
 use crate::lanes::Lane;
 use crate::open_call::OpenCall;
+use crate::request_size::check_size;
 use crate::unary::missing;
 
 /// The cluster's answer to a Begin.
@@ -53,6 +55,7 @@ impl Client {
             request.provider.clone_from(&self.inner.provider);
         }
         request.request_id = self.inner.env.random.id().to_vec();
+        check_size(request.encoded_len())?;
         let mut unanswered = UnansweredBegin {
             client: self.clone(),
             runtime: Handle::current(),

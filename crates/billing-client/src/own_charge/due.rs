@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use billing_proto::{Failure, v1};
+use prost::Message;
 
 use crate::calls::{Repeat, TimeLimits};
 use crate::client::Client;
 use crate::leases::millis;
+use crate::request_size::check_size;
 use crate::unary::{self, Unary};
 
 unary::unary! {
@@ -67,6 +69,7 @@ impl Client {
         if request.provider.is_empty() {
             request.provider.clone_from(&self.inner.provider);
         }
+        check_size(request.encoded_len())?;
         let wait = options.wait;
         let clock = &self.inner.env.clock;
         let begun_at = clock.monotonic();

@@ -10,8 +10,8 @@ use billing_proto::v1::finish_request::{
     Charged, Declined, NoAnswer, NotSent, Outcome, Pending, Unknown,
 };
 use billing_proto::{Failure, v1};
-use billing_types::FencingToken;
-use billing_types::limits::RETRY_IN_MS_MIN;
+use billing_types::limits::{EVIDENCE_BYTES_MAX, RETRY_IN_MS_MIN};
+use billing_types::{FencingToken, fit_line};
 
 #[cfg(doc)]
 use crate::Client;
@@ -382,7 +382,7 @@ impl ChargeOutcome {
     pub(super) fn to_wire(&self) -> Outcome {
         let unknown = |detail: &str| {
             let unknown = Unknown {
-                detail: detail.to_owned(),
+                detail: shortened(detail),
             };
             Outcome::Unknown(unknown)
         };
@@ -404,7 +404,7 @@ impl ChargeOutcome {
             } => Outcome::Pending(pending_to_wire(payment_id, *expected_in)),
             Self::Declined { code, retry_in } => {
                 let declined = Declined {
-                    code: code.clone(),
+                    code: shortened(code),
                     retry_in_ms: wait_ms(*retry_in),
                     ..Default::default()
                 };
@@ -412,7 +412,7 @@ impl ChargeOutcome {
             }
             Self::DeclinedForGood { code } => {
                 let declined = Declined {
-                    code: code.clone(),
+                    code: shortened(code),
                     never: true,
                     ..Default::default()
                 };
@@ -424,7 +424,7 @@ impl ChargeOutcome {
             } => {
                 let mut declined = Declined {
                     payment_id: payment_id.clone(),
-                    code: failure.code.clone(),
+                    code: shortened(&failure.code),
                     never: failure.never,
                     ..Default::default()
                 };
@@ -435,13 +435,13 @@ impl ChargeOutcome {
             }
             Self::NotSent { detail, retry_in } => {
                 let not_sent = NotSent {
-                    detail: detail.clone(),
+                    detail: shortened(detail),
                     retry_in_ms: wait_ms(*retry_in),
                 };
                 Outcome::NotSent(not_sent)
             }
             Self::NoAnswer(detail) => Outcome::NoAnswer(NoAnswer {
-                detail: detail.clone(),
+                detail: shortened(detail),
             }),
             Self::InCurrency { outcome, currency } => {
                 let mut stated = outcome.to_wire();
@@ -489,6 +489,11 @@ impl PaymentFailure {
         self.never = true;
         self
     }
+}
+
+/// The ledger keeps no more of a text. A provider's whole error page could make the report too large.
+fn shortened(text: &str) -> String {
+    fit_line(text, EVIDENCE_BYTES_MAX)
 }
 
 /// On the wire, zero stands for the default.

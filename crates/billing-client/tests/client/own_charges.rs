@@ -83,6 +83,23 @@ async fn charge(client: &Client) -> Result<ChargeResult, ChargeError> {
 }
 
 #[tokio::test]
+async fn an_outcome_with_a_text_of_a_megabyte_is_reported() -> Result<()> {
+    let (_server, client) = cluster()?;
+    let page = "x".repeat(1 << 20);
+    for outcome in [
+        ChargeOutcome::declined(&page),
+        ChargeOutcome::DeclinedForGood { code: page.clone() },
+        PaymentStatus::failed("pay_7", &page).into(),
+        ChargeOutcome::not_sent(&page),
+        ChargeOutcome::no_answer(&page),
+        ChargeOutcome::Unknown(page.clone()),
+    ] {
+        assert!(charge_as(&client, outcome).await.is_ok());
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_crowd_outlasts_its_time_out_and_its_send_window_in_a_slow_cluster() -> Result<()> {
     const CALLERS: usize = 4 * OPEN_CALLS_MAX;
     let (server, client) = cluster()?;

@@ -168,7 +168,7 @@ async fn a_request_that_is_too_large_is_not_sent_and_breaks_nothing() -> anyhow:
     client.get_lease("inv-7", false).await?;
     let huge = "x".repeat(5 << 20);
     let refused = client.get_lease(&huge, false).await;
-    assert_matches!(refused, Err(Failure::NotApplied(_)));
+    assert_matches!(refused, Err(Failure::Rejected(_)));
     client.get_lease("inv-7", false).await?;
     assert_eq!(fake.nodes_called("Pipeline"), [0]);
     Ok(())

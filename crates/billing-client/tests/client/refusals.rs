@@ -1,17 +1,19 @@
 //! What the client refuses by itself, because no repeat of the call could succeed. The network in
 //! memory has no nodes, so any other call fails as not applied.
 
-use std::{assert_matches, sync::Arc};
+use std::{assert_matches, pin::pin, sync::Arc, time::Duration};
 
 use anyhow::{Result, bail};
 use billing_client::{
-    BuildError, ChargeError, ChargeOutcome, Client, ClientBuilder, DueOptions, Failure,
-    LookUpOutcome, OwnCharge, OwnSubmission, PaymentNews, Rejection, RunOptions,
+    BuildError, ChargeError, ChargeOutcome, Client, ClientBuilder, DueOptions, EventsError,
+    Failure, LookUpOutcome, OwnCharge, OwnSubmission, PaymentNews, Rejection, RunOptions,
+    WatchOptions,
 };
 use billing_env::Env;
 use billing_testkit::fake::FakeServer;
+use futures::TryStreamExt;
 
-use crate::fake::{PausedClock, soon};
+use crate::fake::{PausedClock, SECOND, invoice, soon};
 
 const REMOTE: [&str; 2] = ["127.0.0.1:1", "node-2:1"];
 const LOOPBACK: [&str; 3] = ["127.0.0.2:1", "localhost:1", "[::1]:1"];
@@ -98,6 +100,38 @@ async fn the_ledgers_name_or_loopback_is_enough_for_own_charges() -> Result<()> 
         let client = enough.provider("acme").build()?;
         for failure in own_charge_failures(&client, "inv-7").await? {
             assert_matches!(failure, Some(Failure::NotApplied(_)));
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_id_of_a_megabyte_is_refused_in_each_kind_of_call() -> Result<()> {
+    let env = without_nodes();
+    let huge = "x".repeat(1 << 20);
+    for unary_only in [false, true] {
+        let client = builder(&env, &LOOPBACK).unary_only(unary_only).build()?;
+        let news = PaymentNews::succeeded("inv-7", &huge, None);
+        let mut watch = pin!(client.watch_leases(WatchOptions::invoice(&huge)));
+        let mut failures = own_charge_failures(&client, &huge).await?;
+        failures.extend([
+            run_failure(&client, &huge).await,
+            client.report_payment(news).await.err(),
+            client.report_charged(&huge, "pay_7").await.err(),
+            client.cancel_own_invoice("inv-7", &huge).await.err(),
+            client.get_lease(&huge, false).await.err(),
+            client.session(&huge).await.err(),
+            client.submit_invoices([invoice(&huge)], |_| {}).await.err(),
+            watch.try_next().await.err(),
+        ]);
+        for wait in [Duration::ZERO, SECOND] {
+            let Err(EventsError::Failed(failure)) = client.read_events(&huge, 1, wait).await else {
+                bail!("the cursor is not refused");
+            };
+            failures.push(Some(failure));
+        }
+        for failure in failures {
+            assert_refused(failure, "request");
         }
     }
     Ok(())

@@ -2,6 +2,7 @@ package billingd;
 
 import java.io.IOException;
 import java.net.URI;
+import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collection;
@@ -22,6 +23,12 @@ import java.util.concurrent.atomic.AtomicReference;
  */
 final class Nodes {
     private static final Duration PAUSE_AFTER_DENIAL = Duration.ofMillis(500);
+    /** The longest body that a node reads, except at {@link #REPORT_ROUTES}. */
+    private static final int REQUEST_BYTES_MAX = 4 << 10;
+
+    private static final int REPORT_BYTES_MAX = 256 << 10;
+    private static final Set<String> REPORT_ROUTES =
+            Set.of("charges/finish", "charges/answer-look-up");
 
     /** Makes the copies of one request, in the caller's thread. */
     interface Request {
@@ -219,8 +226,18 @@ final class Nodes {
                 : Deadline.now();
         return new Copies(turns, paidFrom, timeout.dividedBy(2), wait, copiesFrom, node -> {
             Json body = request.nextCopy();
+            refuseIfTooLarge(route, body);
             return () -> send(node, route, body);
         });
+    }
+
+    /** A node closes the connection while such a request arrives, so its refusal can get lost. */
+    private static void refuseIfTooLarge(String route, Json body) {
+        int bytesMax = REPORT_ROUTES.contains(route) ? REPORT_BYTES_MAX : REQUEST_BYTES_MAX;
+        if (body.toString().getBytes(StandardCharsets.UTF_8).length > bytesMax) {
+            String why = "an id or a text is too long: this request has at most %d bytes";
+            throw new Refused("TOO_LARGE", new Json().put("detail", why.formatted(bytesMax)));
+        }
     }
 
     private Reply send(URI node, String route, Json body) throws IOException, InterruptedException {

@@ -121,6 +121,26 @@ class InvoiceTest extends WithNode {
     }
 
     @Test
+    void anIdOrATextOfAMegabyteIsRefusedInEachCall() {
+        String huge = "x".repeat(1 << 20);
+        var submission = SubmitRequest.builder(huge).totalMinor(4900).currency("EUR");
+        List<Executable> calls = List.of(
+                () -> client.charge(invoice(huge).build(), this::pay),
+                () -> client.charge(invoice(id).customerId(huge).build(), this::pay),
+                () -> client.submitOwnInvoice(submission.customerId("cus_42").build()),
+                () -> client.run(due -> {}, huge, 1),
+                () -> client.dueInvoices(huge, 1, SECOND),
+                () -> client.reportPayment(huge, new Charged("pay_1"), null, null),
+                () -> client.reportCharged(huge, "pay_1"),
+                () -> client.readOwnInvoice(huge),
+                () -> client.retryOwnInvoice(id, huge),
+                () -> client.readEvents(huge),
+                () -> client.lease(huge).waitTime(Programs.PATIENCE).acquire(),
+                () -> client.holder(huge));
+        calls.forEach(call -> assertFails(Refused.class, "TOO_LARGE: an id or a text", call));
+    }
+
+    @Test
     void theJdksOwnFileCanTurnRetriesOnToo(@TempDir Path folder) throws Exception {
         Path file = folder.resolve("net.properties");
         assertFalse(PostRetries.areEnabled(PostRetries.read(file)));
