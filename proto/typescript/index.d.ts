@@ -29,9 +29,9 @@ export interface ClientOptions {
    */
   timeoutMs?: number | undefined;
   /**
-   * The most charges at once between the request for a permission and the end of `send`, because
-   * an outage leaves each of them unknown. Further calls wait in order, and `timeoutMs` does not
-   * count meanwhile. Default: 64.
+   * The most charges that ask for a permission, send or look up at once, because an outage leaves
+   * each of them unknown. Further calls wait in order, and `timeoutMs` does not count meanwhile.
+   * Default: 64.
    */
   maxSends?: number | undefined;
   /** The path of the CA's PEM file, which switches TLS on. */

@@ -166,7 +166,7 @@ class Attempt {
   async #report() {
     const { nodes, lease, warn, reportForMs } = this.#charge;
     const { key, token, amount_minor } = this.#granted;
-    this.#charge.releaseSend();
+    this.#charge.afterSend();
     if (lease) Lease.endByReport(lease);
     const hasReadWrongName = this.#hasReadWrongName();
     if (hasReadWrongName) {

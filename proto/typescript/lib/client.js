@@ -22,7 +22,7 @@ const { Transport } = require("./transport.js");
  * The checked arguments of one `chargeOnce`, and the parts of its client.
  * @typedef {ReturnType<typeof checkCharge> & {
  *   nodes: Nodes, running: RunningCharges, warn: (message: string) => void,
- *   releaseSend: () => void
+ *   afterSend: () => void
  * }} Charge
  */
 
@@ -166,7 +166,9 @@ class Client {
         ? () => {}
         : await this.#sends.acquire(given.signal, running.stopSignal);
       try {
-        return await chargeOnce({ ...this.#parts(), ...given, releaseSend });
+        // A check can follow the report, so a charge with a look-up keeps its permit to the end.
+        const afterSend = given.lookUp ? () => {} : releaseSend;
+        return await chargeOnce({ ...this.#parts(), ...given, afterSend });
       } finally {
         releaseSend();
       }

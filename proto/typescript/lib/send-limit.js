@@ -1,5 +1,5 @@
-// Limits the charges that are between the start of Begin and the end of `send`, because an outage
-// of the provider leaves each of them unknown.
+// Limits the charges that ask for a permission, send or look up. An outage of the provider leaves
+// each of them unknown, and each needs one of the application's connections.
 "use strict";
 
 const { Unavailable } = require("./errors.js");

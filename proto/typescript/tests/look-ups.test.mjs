@@ -219,6 +219,28 @@ test("a check's error is logged without its text, and changes no result", async 
   for (const line of logged) assert.match(line, /has failed with RangeError$/);
 });
 
+test("a check counts towards maxSends", async () => {
+  const one = connect(node.endpoint, { maxSends: 1 });
+  const first = new Invoice();
+  const second = new Invoice();
+  const checkBegins = Promise.withResolvers();
+  const checkEnds = Promise.withResolvers();
+  const lookUp = async () => {
+    if (first.payments.length > 0) {
+      checkBegins.resolve(true);
+      await checkEnds.promise;
+    }
+    return first.payments;
+  };
+  const calls = [first.charge({ lookUp }, one), second.charge({}, one)];
+  await checkBegins.promise;
+  // A whole charge of another client takes longer than the second one needs for its look-up.
+  await new Invoice().charge();
+  assert.equal(second.asked.length, 0);
+  checkEnds.resolve(true);
+  for (const { isPaid } of await Promise.all(calls)) assert(isPaid);
+});
+
 test("an abort passes through a check", async () => {
   const invoice = new Invoice();
   const controller = new AbortController();

@@ -78,7 +78,9 @@ public final class Client implements AutoCloseable {
         try {
             Runnable release = sends.acquire();
             try {
-                return new Charge(nodes, running, request, chargeDefaults, release).run(send);
+                // A check can follow the report, so a charge with a look-up keeps its permit.
+                Runnable afterSend = request.lookUp() == null ? release : () -> {};
+                return new Charge(nodes, running, request, chargeDefaults, afterSend).run(send);
             } finally {
                 release.run();
             }

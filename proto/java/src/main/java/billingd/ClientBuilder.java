@@ -70,9 +70,9 @@ public final class ClientBuilder {
     }
 
     /**
-     * The most charges at once between the request for a permission and the end of your function,
-     * because an outage leaves each of them unknown. Further callers wait in order, and their
-     * time-out does not count meanwhile. Default: 64.
+     * The most charges that ask for a permission, send or look up at once, because an outage leaves
+     * each of them unknown. Further callers wait in order, and their time-out does not count
+     * meanwhile. Default: 64.
      */
     public ClientBuilder maxSends(int maxSends) {
         Arguments.require(maxSends > 0, "maxSends must be above zero: " + maxSends);

@@ -5,8 +5,8 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 
 /**
- * Limits the charges that are between the start of Begin and the end of {@code send}, because an
- * outage of the provider leaves each of them unknown.
+ * Limits the charges that ask for a permission, send or look up. An outage of the provider leaves
+ * each of them unknown, and each needs one of the application's connections.
  */
 final class SendLimit {
     /** Ends a deadlock, in which every {@code send} waits for another thread that waits here. */

@@ -79,6 +79,30 @@ class SendLimitTest extends WithNode {
     }
 
     @Test
+    void aCheckCountsTowardsTheLimit() throws Exception {
+        var checkBegins = new CountDownLatch(1);
+        SearchFunction lookUp = asked -> {
+            if (!books.isEmpty()) {
+                checkBegins.countDown();
+                Threads.await(mayEnd, Programs.PATIENCE);
+            }
+            return new NoPayment();
+        };
+        ChargeRequest checked = invoice(id).provider(newId()).lookUp(SECOND, lookUp).build();
+        try (Client one = patient(node.endpoint()).maxSends(1).build()) {
+            var first = Threads.POOL.submit(() -> one.charge(checked, this::pay));
+            checkBegins.await();
+            var second = start(one, "second");
+            // A whole charge of another client takes longer than the second one needs to begin.
+            client.charge(invoice(newId()).build(), this::pay);
+            List<String> sentDuringCheck = List.copyOf(sent);
+            mayEnd.countDown();
+            assertEquals(List.of(), sentDuringCheck);
+            assertTrue(first.get().isPaid() && second.get().isPaid());
+        }
+    }
+
+    @Test
     void aChargeInsideSendDoesNotWaitAndARefusalFreesItsPermit() throws Exception {
         try (Client one = patient(node.endpoint()).maxSends(1).build()) {
             ChargeRequest wrong = invoice(newId()).currency("euros").build();
