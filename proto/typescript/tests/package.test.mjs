@@ -8,7 +8,7 @@ import * as billingd from "billingd";
 import { startNode } from "billingd/testing";
 import { build } from "esbuild";
 import { env, exampleIn, install, PACKAGE, read, readmeCharges } from "./application.mjs";
-import { billingctl, run, temporaryFolder } from "./support.mjs";
+import { billingctl, run, serve, temporaryFolder, until } from "./support.mjs";
 
 /**
  * Writes a program that only exits with this code, and returns its path.
@@ -68,6 +68,33 @@ for (const source of ["folder", "packed file"]) {
         assert.equal((await run(process.execPath, [outfile])).stdout, "true\n");
       });
     }
+
+    await t.test("reports a rate limit as not sent with the README's example", async (t) => {
+      const node = await startNode();
+      t.after(node.close);
+      let isLimited = false;
+      const provider = await serve((request, response) => {
+        isLimited ||= request.method === "POST";
+        response.writeHead(request.method === "POST" ? 429 : 200).end('{"payments": []}');
+      });
+      writeFileSync(join(cwd, "limited.mjs"), exampleIn("README.md"));
+      const cluster = { BILLINGD_URLS: node.endpoint, BILLINGD_LEDGER: node.ledger };
+      const options = { cwd, env: { ...env, ...cluster, PROVIDER_URL: provider } };
+      const example = run(process.execPath, ["limited.mjs"], options);
+      try {
+        await until(() => isLimited);
+        await until(async () => {
+          const { state } = await node.client.getOwnInvoice("inv-61");
+          if (state.reason === "held") return false;
+          // A decline would wait for a day.
+          assert(state.reason === "not_before" && state.waitMs <= 10_000, state.message);
+          return true;
+        });
+      } finally {
+        example.child.kill();
+      }
+      assert.equal((await example).stderr, "");
+    });
 
     await t.test("holds a lease with the reference's example", async () => {
       const code = exampleIn("../../docs/reference/typescript.md");

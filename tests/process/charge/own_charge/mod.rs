@@ -99,6 +99,23 @@ fn the_readmes_example_charges_each_invoice_once() -> Result<()> {
     Ok(())
 }
 
+/// After a decline the next attempt would wait for a day, and after an unknown outcome for minutes.
+#[tokio::test]
+async fn rust_charges_again_soon_after_a_rate_limit() -> Result<()> {
+    let example = binary("examples/charge_once")?;
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
+    let mut run = OwnChargeRun::new(RunOptions {
+        application: Box::new(move || Command::new(&example)),
+        instances: 1,
+        invoices: vec!["limited".to_owned()],
+        faults: [("limited".to_owned(), Fault::RateLimit)].into(),
+    })
+    .await?;
+    run.until_payments(&mut cluster, 1).await?;
+    assert_eq!(run.injected, [(Fault::RateLimit, "limited".to_owned())]);
+    Ok(())
+}
+
 #[tokio::test]
 async fn rust_finds_lost_payments_and_reports_a_return() -> Result<()> {
     let example = binary("examples/charge_once")?;

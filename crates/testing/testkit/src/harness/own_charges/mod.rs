@@ -63,6 +63,8 @@ pub enum Fault {
     KillCaller,
     /// The money moves, and the leader is killed before the caller can report. It starts again.
     KillLeader,
+    /// No money moves, and the provider answers 429.
+    RateLimit,
 }
 
 /// The application, the provider and the faults of a run.
@@ -211,11 +213,15 @@ impl OwnChargeRun {
         let id = charge.invoice_id.clone();
         let fault = self.options.faults.remove(&id);
         self.injected.extend(fault.map(|fault| (fault, id)));
-        let payment = self.books.charge(charge, false);
-        let body = json!({"id": payment, "status": "succeeded"});
-        let answer = || drop(call.answer.send((200, body)));
+        let response = if fault == Some(Fault::RateLimit) {
+            (429, json!({}))
+        } else {
+            let payment = self.books.charge(charge, false);
+            (200, json!({"id": payment, "status": "succeeded"}))
+        };
+        let answer = || drop(call.answer.send(response));
         match fault {
-            None => answer(),
+            None | Some(Fault::RateLimit) => answer(),
             Some(Fault::LoseReply) => {}
             Some(Fault::KillCaller) => self.instances[call.caller].kill()?,
             Some(Fault::KillLeader) => {

@@ -65,6 +65,43 @@ class ExamplesTest extends WithNode {
         assertEquals(List.of(id + " 100", "lost-" + id + " 200"), provider.charges);
     }
 
+    /** Waits for the example's report of the provider's status 429, and ends the example. */
+    private void assertRateLimitIsNotSent(Process example, String invoiceId) throws Exception {
+        try {
+            Programs.waitUntil(() -> provider.charges.contains(invoiceId + " 4900"));
+            Programs.waitUntil(() -> {
+                ChargeState state = client.readOwnInvoice(invoiceId).invoice().state();
+                if (state.reason() == ChargeReason.HELD) {
+                    return false;
+                }
+                assertEquals(ChargeReason.NOT_BEFORE, state.reason(), state.message());
+                // A decline would wait for a day.
+                assertTrue(state.waitTime().toSeconds() <= 10, state.message());
+                return true;
+            });
+        } finally {
+            example.destroyForcibly().waitFor();
+        }
+        // The next example of this class would get the invoice.
+        client.cancelOwnInvoice(invoiceId, null);
+    }
+
+    private void meetRateLimit(String classPath, String mainClass) throws Exception {
+        String file = writeInvoice("limited-" + id, "cus_1,4900,EUR,1");
+        assertRateLimitIsNotSent(startRun(classPath, mainClass, file), "limited-" + id);
+    }
+
+    @Test
+    void theMonthlyRunReportsARateLimitAsNotSent() throws Exception {
+        meetRateLimit(CLASS_PATH, "MonthlyRun");
+    }
+
+    @Test
+    @Tag("kotlin")
+    void theKotlinRunReportsARateLimitAsNotSent() throws Exception {
+        meetRateLimit(System.getenv("KOTLIN_CLASS_PATH"), "shop.MonthlyRunKt");
+    }
+
     @Test
     void theMonthlyRunDoesNotResendOnAReusedConnectionAndFindsThePayment() throws Exception {
         loseSecondReply(CLASS_PATH, "MonthlyRun");
@@ -157,6 +194,8 @@ class ExamplesTest extends WithNode {
         assertEquals("inv-1 is paid\nlost-2 is paid\n", Programs.run(readme, 0));
         assertTrue(provider.hasLostOnReusedConnection);
         assertEquals(List.of("inv-1 4900", "lost-2 4900"), provider.charges);
+        readme = application(classPath, "Shop", "limited-3").directory(shop.toFile());
+        assertRateLimitIsNotSent(readme.start(), "limited-3");
         var report = application(classPath, "Report").directory(shop.toFile());
         String printed = Programs.run(report, 0);
         assertTrue(printed.matches("working under token \\d+\n"), printed);

@@ -16,7 +16,8 @@ import java.util.concurrent.CopyOnWriteArrayList;
 /**
  * A payment provider for the examples. It loses the reply to each charge whose invoice's id begins
  * with "lost", after taking the money. A customer's id such as "402:no_funds" chooses the reply.
- * Its search takes the id of an invoice.
+ * An invoice whose id begins with "limited" gets the status 429. Its search takes the id of an
+ * invoice.
  */
 final class Provider implements AutoCloseable {
     /** The invoice and the amount of each request for a charge. */
@@ -50,6 +51,10 @@ final class Provider implements AutoCloseable {
             String id = charge.text("invoice_id");
             charges.add(id + " " + charge.number("amount_minor"));
             boolean isReused = !connections.add(exchange.getRemoteAddress());
+            if (id.startsWith("limited")) {
+                respond(exchange, 429, "{}");
+                return;
+            }
             String customer = charge.text("customer_id");
             String[] reply = (customer.contains(":") ? customer : "200:succeeded").split(":");
             Json payment = charge.put("id", "pay_" + id).put("status", reply[1]);
