@@ -5,10 +5,11 @@ use std::fmt;
 
 use billing_proto::v1::{CorrectAction, EntryKind, RecordAction, RecordEntryRequest};
 use billing_types::{Currency, OutOfBounds, Reference};
-use jiff::{Timestamp, ZonedDateTime};
+use jiff::{Timestamp, ZonedDateTime, tz::TimeZone};
 
 use crate::balance::entry_amount;
 use crate::facts::InvoiceFacts;
+use crate::slips::may_have_come_on;
 use crate::typed::{BadTime, TimeArg, typed_amount};
 
 /// An entry as the operator has typed it.
@@ -40,6 +41,10 @@ pub enum Mistake {
         reference: String,
         amount: String,
     },
+    /// A transfer with this reference and amount has come on another day.
+    OtherDay {
+        reference: String,
+    },
     CreditAboveOpen {
         credit: String,
         open: String,
@@ -65,6 +70,9 @@ impl fmt::Display for Mistake {
             Self::Recorded { reference, amount } => {
                 write!(f, "{reference} is recorded already, with {amount}")
             }
+            Self::OtherDay { reference } => {
+                write!(f, "{reference} is recorded already, for another day")
+            }
             Self::CreditAboveOpen { credit, open } if open.is_empty() => {
                 write!(f, "the credit note is for {credit}, and nothing is open")
             }
@@ -82,8 +90,9 @@ impl fmt::Display for Mistake {
 }
 
 impl TypedEntry<'_> {
-    /// Builds the action that records this entry. Refuses a malformed value, and a date in the
-    /// future. `now` has the time zone of the date. Pass the action to [`check_against_balance`].
+    /// Builds the action that records this entry. Refuses a malformed value, a date in the future,
+    /// and one that fails [`check_day`]. `now` has the time zone of the date. Pass the action to
+    /// [`check_against_balance`].
     pub fn parse(
         &self,
         state: &InvoiceFacts,
@@ -107,10 +116,35 @@ impl TypedEntry<'_> {
         }
         let date = self.date.map(|date| typed_date(date, now)).transpose()?;
         request.at = date.as_ref().map(|date| date.at);
+        check_day(state, &request, now.time_zone())?;
         let mut action = RecordAction::new(request);
         action.day = date.map(|date| date.day).unwrap_or_default();
         Ok(action)
     }
+}
+
+/// Refuses a transfer that repeats a recorded one in all but its day, because the ledger would take
+/// it for a repeat. For example, a standing order brings 20 as "rent" each month.
+pub fn check_day(
+    state: &InvoiceFacts,
+    new: &RecordEntryRequest,
+    zone: &TimeZone,
+) -> Result<(), Mistake> {
+    let known = state.entry(&new.entry_id).filter(|known| {
+        known.kind == EntryKind::Transfer
+            && !known.struck
+            && known.amount == new.amount_minor.unsigned_abs()
+    });
+    let at = new
+        .at
+        .and_then(|at| Timestamp::from_second(at.seconds).ok());
+    if let Some((known, at)) = known.zip(at)
+        && !may_have_come_on(known, zone.to_datetime(at).date(), zone)
+    {
+        let reference = new.entry_id.clone();
+        return Err(Mistake::OtherDay { reference });
+    }
+    Ok(())
 }
 
 /// Builds the action that gives a recorded entry another amount or date. `None` leaves that value

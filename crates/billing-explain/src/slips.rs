@@ -274,7 +274,7 @@ pub fn same_money<'a>(
 }
 
 /// An entry that a person has typed without a day may have come on any day until it was typed.
-fn may_have_come_on(entry: &EntryFacts, day: Date, zone: &TimeZone) -> bool {
+pub(crate) fn may_have_come_on(entry: &EntryFacts, day: Date, zone: &TimeZone) -> bool {
     if let Some(typed) = entry.day {
         return typed.to_string() == day.to_string();
     }

@@ -69,7 +69,7 @@ impl From<Mistake> for ActionError {
             Mistake::Struck { reference } => {
                 format!("The reference {reference} was voided. A new entry needs a new one")
             }
-            Mistake::Recorded { .. } => {
+            Mistake::Recorded { .. } | Mistake::OtherDay { .. } => {
                 format!("The reference {mistake}. A new entry needs a new one")
             }
             mistake => mistake.to_string(),

@@ -7,8 +7,8 @@
 use billing_explain::choices::{self, ConfirmCall, choices};
 use billing_explain::deferral;
 use billing_explain::entry::{
-    Mistake, TypedDate, TypedEntry, check_against_balance, correction, currency_of, minor_or_zero,
-    minor_units, typed_date,
+    Mistake, TypedDate, TypedEntry, check_against_balance, check_day, correction, currency_of,
+    minor_or_zero, minor_units, typed_date,
 };
 use billing_explain::facts::{EntryFacts, InvoiceFacts};
 use billing_explain::own_charge::stop_question;
@@ -422,6 +422,7 @@ impl Request<'_> {
         if !form.date.is_empty() {
             let date = self.typed_date()?;
             entry.at = Some(date.at);
+            check_day(state, entry, self.now.time_zone())?;
             record.day = date.day;
         }
         Ok(on_money(state, Act::Record(record), is_replacement))

@@ -103,6 +103,25 @@ async fn a_transfer_that_is_typed_twice_counts_once() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_standing_order_needs_a_new_reference_for_each_transfer() -> Result<()> {
+    let test = Office::start().await?;
+    ctl(&test, &submit(&test, "a,ana,8000,EUR")?, 0, &[])?;
+    let rent = "invoice paid a --amount 20.00 --reference rent";
+    check(
+        &test,
+        &[
+            (&format!("{rent} --date 2025-11-01"), 0, "60.00 EUR"),
+            (&format!("{rent} --date 2025-11-01T10:00Z"), 0, "60.00 EUR"),
+            (rent, 0, "60.00 EUR"),
+            (&format!("{rent} --date 2025-12-01"), 1, "for another day"),
+            (&format!("{rent}-12 --date 2025-12-01"), 0, "40.00 EUR"),
+        ],
+    )?;
+    assert_eq!(charged(&test).await?, [4_000]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn an_id_of_money_counts_on_one_invoice_in_any_letter_case() -> Result<()> {
     let test = Office::start().await?;
     for id in ["a", "b"] {

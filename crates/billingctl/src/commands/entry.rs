@@ -309,6 +309,9 @@ pub fn explained(mistake: &Mistake, state: &InvoiceFacts) -> Message {
             "a further entry needs a reference of its own; if the recorded amount is wrong: {}",
             correcting_command(state, reference)
         ),
+        Mistake::OtherDay { .. } => "a further transfer needs a reference of its own; if the \
+             recorded day is wrong, read billingctl invoice correct --help"
+            .to_owned(),
         Mistake::CreditAboveOpen { .. } => {
             "if money that was paid already is to go back, add --even-if-paid".to_owned()
         }

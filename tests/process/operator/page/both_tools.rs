@@ -226,6 +226,13 @@ async fn both_tools_notice_each_slip() -> Result<()> {
         billingctl(cluster, &line, code, &[words]).await?;
     }
 
+    let november = "invoice paid fresh --reference rent --amount 20.00 --date 2025-11-01";
+    billingctl(cluster, november, 0, &[]).await?;
+    let december = "reference=rent&amount=20.00&date=2025-12-01";
+    let answer = post(cluster, "transfer", "fresh", december).await?;
+    let is_refused = answer.status >= 400 && answer.body.contains("for another day");
+    ensure!(is_refused, "{answer}");
+
     let answer = post(cluster, "transfer", "part", "reference=new&amount=7.00").await?;
     ensure!(answer.body.contains("Check the new balance"), "{answer}");
     let line = "billingctl invoice paid part --reference new --amount 7.00";

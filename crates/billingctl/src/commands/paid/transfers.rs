@@ -201,19 +201,6 @@ fn action(
     let refused = |mistake| entry::explained(&mistake, state);
     let action = typed.parse(state, now).map_err(refused)?;
     check_against_balance(state, &action).map_err(refused)?;
-    // A standing order has the same text and amount each month, and the ledger would ignore it.
-    if let Some(known) = state.entry(&line.reference)
-        && is_of_other_day(known, &action)
-    {
-        let what = format!(
-            "{} is recorded already, for another day",
-            quoted(&line.reference)
-        );
-        return Err(Message::new(
-            what,
-            "a further transfer needs a reference of its own",
-        ));
-    }
     Ok(action)
 }
 
@@ -250,19 +237,6 @@ fn check_not_recorded(
         date.unwrap_or_default()
     );
     Err(Message::new(what, next))
-}
-
-/// An entry without a typed day has the time of its recording, which is after its money came.
-fn is_of_other_day(known: &EntryFacts, new: &RecordAction) -> bool {
-    let Some(at) = new.entry.as_ref().and_then(|entry| entry.at) else {
-        return false;
-    };
-    match known.day {
-        Some(day) => day.to_string() != new.day,
-        None => known
-            .at
-            .is_some_and(|known| (known.0 / 1_000).cast_signed() < at.seconds),
-    }
 }
 
 /// Builds a request without an amount. The leader checks it, and records all that is open.
