@@ -384,7 +384,9 @@ async fn early_news_needs_a_person_only_with_our_reference() -> Result<()> {
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     let app = Application::default();
     let seen = "charge resolve checkout --pending dd_1";
-    billingctl(&cluster, seen, 0, &["the ledger lacks invoice checkout"]).await?;
+    billingctl(&cluster, seen, 1, &["is not known", "--even-if-unknown"]).await?;
+    let meant = format!("{seen} --even-if-unknown");
+    billingctl(&cluster, &meant, 0, &["the ledger lacks invoice checkout"]).await?;
     let refund = PaymentNews::refunded("old", "pay_old", "re_1", 3_000).at(SystemTime::now());
     cluster.client.report_payment(refund).await?;
     expect_held(&cluster, &[("checkout", 0), ("old", 0)]).await?;

@@ -601,7 +601,9 @@ async fn the_steps_after_a_restore_block_the_running_debits() -> Result<()> {
     let step = step
         .replace("PAYMENT_ID", "pay-typed-1")
         .replace("ID", "typed");
-    shop.ctl(&step, 0, &["lacks invoice typed", "calls charge_once"])
+    shop.ctl(&step, 1, &["add --even-if-unknown"]).await?;
+    let early = format!("{step} --even-if-unknown");
+    shop.ctl(&early, 0, &["lacks invoice typed", "calls charge_once"])
         .await?;
     let by_invoice = "pay-exported-1,pending,TODAY,80.00,EUR,,exported,";
     shop.load(&[by_invoice], 0, &["kept", "does not know this invoice"])

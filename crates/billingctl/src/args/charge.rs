@@ -198,6 +198,9 @@ pub struct Resolve {
     /// attempt's own.
     #[arg(long, requires = "charged")]
     pub other_reference: bool,
+    /// With --pending or --failed: if the id is not known yet, let the news wait for its invoice.
+    #[arg(long, conflicts_with_all = ["charged", "not_charged", "file"])]
+    pub even_if_unknown: bool,
     /// Where the outcome can be seen. Needed with --charged and --not-charged.
     #[arg(
         long,

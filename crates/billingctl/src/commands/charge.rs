@@ -17,7 +17,7 @@ use futures::{StreamExt, TryStreamExt};
 use super::{
     act,
     context::{Context, list_request, page_size},
-    entry::refused,
+    entry::{read_invoice, refused},
     export,
     slips::{Overrides, heed, refuse_used_reference},
 };
@@ -206,6 +206,7 @@ async fn resolve(
         currency,
         date,
         other_reference,
+        even_if_unknown,
         evidence,
         tls_key: _,
         file: _,
@@ -215,6 +216,11 @@ async fn resolve(
     let invoice_id = invoice_id.unwrap_or_default();
     let evidence = evidence.unwrap_or_default();
     if let Some(payment) = pending.as_ref().or(failed.as_ref()) {
+        // News under a mistyped id would wait unlisted, and block no charge of the right invoice.
+        // News with a key lists its invoice.
+        if !even_if_unknown && key.is_none() {
+            read_invoice(context.cluster, &invoice_id, false).await?;
+        }
         let seen = Seen {
             invoice_id: &invoice_id,
             payment: payment.trim(),
