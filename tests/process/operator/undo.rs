@@ -429,6 +429,22 @@ async fn an_operator_keeps_a_payment_from_before_the_cancellation() -> Result<()
 }
 
 #[tokio::test]
+async fn a_mistyped_confirmation_invents_no_payment() -> Result<()> {
+    let test = start(&["a"]).await?;
+    let keep = "charge resolve a --charged t5 --evidence TEXT";
+    let paid = "invoice paid a --reference t5 --amount 90.00";
+    ctl(&test, paid, 0, &[keep])?;
+    for reference in ["t6", "pi_6"] {
+        let mistyped = keep.replace("t5", reference);
+        ctl(&test, &mistyped, 1, &["has no entry", "add its", keep])?;
+    }
+    check(&test, "a", ("REVIEW", 0, 1_000))?;
+    let further = "charge resolve a --charged pi_6 --amount 5.00 --evidence dashboard";
+    ctl(&test, further, 0, &[])?;
+    check(&test, "a", ("REVIEW", 0, 1_500))
+}
+
+#[tokio::test]
 async fn confirming_a_transfer_that_a_restore_has_lost_invents_no_payment() -> Result<()> {
     let mut test = start(&["a"]).await?;
     ctl(

@@ -73,9 +73,9 @@ pub enum Charge {
     /// the payment back, and its attempt is then unknown again.
     ///
     /// For a worker's invoice in REVIEW, --charged also confirms a recorded payment. That can close
-    /// the invoice even if less was paid than was owed. Copy the command from `invoice explain`,
-    /// because an unknown reference records a new payment. After a restore, record a lost transfer
-    /// with `invoice paid` before you confirm it.
+    /// the invoice even if less was paid than was owed. Unless an attempt is open, an unknown
+    /// reference needs --key or --amount there, and records a new payment. After a restore, record
+    /// a lost transfer with `invoice paid` before you confirm it.
     ///
     /// A reference is refused if it has paid another invoice, or if it is another payment (pi_...)
     /// than the attempt's own.

@@ -443,6 +443,7 @@ async fn check_payment(
     };
     if key.is_none() && new.amount == 0 && !other_reference {
         refuse_lost_entry(context.cluster, &state, new.reference).await?;
+        refuse_mistyped_confirmation(&state, new.reference)?;
     }
     // `key` may name an earlier attempt, whose object the cluster does not show.
     state
@@ -458,6 +459,25 @@ async fn check_payment(
         slips.retain(|slip| !matches!(slip, Slip::DebitRunning | Slip::Replaces { .. }));
     }
     heed(context, &slips, overrides)
+}
+
+/// Refuses an unknown reference while a worker's invoice is in review without an open attempt,
+/// because the same command confirms an entry there. For example, "t6" for the transfer "t5" would
+/// record a payment of all 80, and billingd would advise its refund.
+fn refuse_mistyped_confirmation(state: &InvoiceFacts, reference: &str) -> Result<(), Problem> {
+    let may_confirm = !state.has_own_charges()
+        && state.api_status() == InvoiceStatus::Review
+        && state.open_attempt.is_none();
+    if !may_confirm || state.entry(reference).is_some() || state.has_payment(reference) {
+        return Ok(());
+    }
+    Err(Problem::refused(
+        format!("invoice {} has no entry {reference}", state.invoice_id()),
+        format!(
+            "to record a further payment, add its --amount; otherwise: {}",
+            advice_for(state)
+        ),
+    ))
 }
 
 /// Until charges are allowed after a restore, refuses a reference that is neither an entry nor an
