@@ -57,7 +57,7 @@ test: debug-product ## the product's short tests, with real processes and a shor
 	'the browser, the clients for Python, TypeScript and Java, and all tests that need root or another tool.'; \
 	if [ $$status = 0 ]; then echo 'All other tests passed.'; else echo 'Some tests FAILED: see above.'; fi; exit $$status
 
-cluster: ## three nodes on ports 7101 to 7103, until Ctrl-C (DATA=data; OPERATOR_TOKEN=1 makes you the only operator)
+cluster: ## three nodes on ports 7101 to 7103, until Ctrl-C (DATA=data; OPERATOR_TOKEN=1 lets your programs only read, lease and charge)
 	$(PRODUCT_BUILD) --bin billingd --bin billingctl
 	@$(if $(filter-out 0,$(OPERATOR_TOKEN)),BILLINGD_OPERATOR_TOKEN=true) exec target/debug/billingctl dev --nodes-only --nodes 3 --data '$(or $(DATA),data)' --exit-with-parent $(ARGS)
 

@@ -688,14 +688,20 @@ class Test:
         """)
         ctl = "billingctl --endpoints 127.0.0.1:7101"
         expect_words(machine.run(f"sudo {ctl} whoami"), "operator")
-        expect_words(machine.run(f"! {ctl} cluster pause-charges --reason test 2>&1"), "operator")
         wait_for("the ledger", lambda: machine.run(f"sudo {ctl} invoice generate 1 --submit"))
+        expect_words(machine.run(f"! {ctl} invoice list 2>&1"), "serves only the Unix user")
+        pause = f"! sudo -u billing-worker {ctl} cluster pause-charges --reason test 2>&1"
+        expect_words(machine.run(pause), "needs the role operator")
+        machine.run("curl --fail http://127.0.0.1:8101/metrics")
+        # The unit's sandbox must let the node use netlink.
+        log = machine.run("sudo journalctl --unit billingd")
+        expect("the node reads /proc/net/tcp", "sock_diag is missing" in log, False)
         machine.run("""
             sudo systemd-run billing-sandbox
             echo sk_test_sandbox | sudo tee /etc/billing-worker/provider.key
             sudo systemctl start billing-worker
         """)
-        paid = f"{ctl} invoice list --status PAID | grep inv-"
+        paid = f"sudo {ctl} invoice list --status PAID | grep inv-"
         wait_for("a charge", lambda: machine.run(paid))
         self.run_task(machine, "backup")
         machine.run("sudo apt-get purge --yes billingd")
@@ -703,7 +709,7 @@ class Test:
         expect("links to units", machine.run("find /etc/systemd -name 'billing*'"), "")
         machine.run("sudo apt-get install --yes ./billingd.deb && sudo systemctl start billingd")
         wait_for("the old ledger", lambda: machine.run(paid))
-        self.say("no bundle: only sudo is operator; a paid invoice outlasts purge and reinstall")
+        self.say("no bundle: only sudo and the worker get in; a paid invoice outlasts purge and reinstall")
 
     def worker_alone(self):
         self.desk.run(f"""billingctl cluster setup --dir other --ledger-id other --operator ana \\
@@ -737,7 +743,7 @@ class Test:
             sudo -u billingd billingd restore /tmp/backup --config /etc/billingd/billingd.toml
             sudo systemctl enable --now billingd
         """)
-        paid = "billingctl --endpoints 127.0.0.1:7101 invoice list --status PAID | grep inv-"
+        paid = "sudo billingctl --endpoints 127.0.0.1:7101 invoice list --status PAID | grep inv-"
         wait_for("the restored ledger", lambda: machine.run(paid))
 
         machine.run("sudo systemctl stop billingd && sudo mount -o remount,ro /var/lib/billingd")

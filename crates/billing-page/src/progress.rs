@@ -173,6 +173,7 @@ pub async fn keep_sampling(site: Weak<Site>) {
     let origin = Origin {
         address: (Ipv4Addr::LOCALHOST, 0).into(),
         certificate: Identity::new("page", [Role::Reader]).ok().map(Arc::new),
+        is_stranger: false,
     };
     while let Some(site) = site.upgrade() {
         let clock = site.env.clock.clone();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::to_bytes;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Redirect, Response};
-use billing_access::Origin;
+use billing_access::{Origin, STRANGER_REFUSAL};
 use http::header::{AUTHORIZATION, CONTENT_TYPE, SET_COOKIE};
 use http::{HeaderValue, Method, StatusCode, request::Parts, uri::Authority};
 use jiff::tz::TimeZone;
@@ -15,7 +15,7 @@ use crate::api::Api;
 use crate::sign_ins::SIGN_IN_TIME;
 use crate::views::{self, layout, sign_in};
 use crate::visit::{Fields, Visit, cookie, time_zone};
-use crate::words::status_sentence;
+use crate::words::{sentence, status_sentence};
 use crate::{Site, download, guard};
 
 /// A larger form is refused with 413.
@@ -44,6 +44,9 @@ async fn route(site: &Site, request: Request) -> Response {
     let Some(origin) = head.extensions.get::<Origin>().cloned() else {
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();
     };
+    if origin.is_stranger {
+        return (StatusCode::FORBIDDEN, sentence(STRANGER_REFUSAL)).into_response();
+    }
     let Ok(body) = to_bytes(body, FORM_BYTES_MAX).await else {
         let why = "The form is too large or incomplete. Nothing was changed.";
         return (StatusCode::PAYLOAD_TOO_LARGE, why).into_response();

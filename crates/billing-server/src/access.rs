@@ -1,4 +1,6 @@
-//! Checks the settings that switch roles on, and sets up what a node needs for them.
+//! Checks the settings that say who may call a node, and sets up what the node needs for them.
+//!
+//! A node without certificates, token hashes or `--insecure` serves only its own Unix user and root.
 //!
 //! The *operator token* is a secret in the data folder, for one machine without TLS. A local
 //! program that can read it gets an operator's rights.
@@ -6,7 +8,7 @@
 use std::sync::Arc;
 
 use billing_access::{
-    Access, OperatorListener, OperatorToken, SameUserNet, TokenFile, has_local_sockets,
+    Access, LocalUsers, OperatorListener, OperatorToken, SameUserNet, TokenFile, has_local_sockets,
 };
 use billing_env::{Env, Listener, loopback_or_insecure};
 
@@ -68,14 +70,39 @@ fn check_for_system(
     }
 }
 
-/// Returns the environment in which the node listens for other nodes, and calls them. With roles
-/// and without TLS, its network connects only processes of the same Unix user.
-pub fn node_env(settings: &Settings, env: &Env) -> Env {
-    let mut env = env.clone();
-    if has_roles_without_tls(settings) {
-        env.net = Arc::new(SameUserNet);
+/// Returns the Unix users that the node serves. `None`: it does not ask for a caller's user. Fails
+/// if the system does not tell the owner of a socket.
+async fn local_users(
+    settings: &Settings,
+    clients: &dyn Listener,
+) -> Result<Option<LocalUsers>, Fatal> {
+    if settings.insecure || settings.tls.is_on() || settings.access.token_hashes.is_some() {
+        return Ok(None);
     }
-    env
+    let address = clients
+        .local_addr()
+        .map_err(|error| Fatal::address("listen", &settings.listen, &error))?;
+    let users = LocalUsers::new(address).await.map_err(|error| {
+        Fatal::Settings(format!(
+            "this system does not tell which Unix user calls, as Linux does ({error}): give the \
+             node certificates from `billingctl cluster init-tls`, or trust every user with \
+             --insecure and --http-listen"
+        ))
+    })?;
+    Ok(Some(users))
+}
+
+/// Adds `--worker-user`. An unknown name only shuts the worker out, so the node still starts.
+fn with_worker(users: LocalUsers, settings: &Settings) -> LocalUsers {
+    let Some(name) = &settings.access.worker_user else {
+        return users;
+    };
+    users.with_user(name).unwrap_or_else(|| {
+        tracing::warn!(
+            "/etc/passwd has no user {name}, so the worker is refused: give --worker-user a number"
+        );
+        users
+    })
 }
 
 /// Reads the file of `--token-hashes`. Without that setting there are no tokens.
@@ -95,18 +122,40 @@ pub fn read_tokens(settings: &Settings) -> Result<TokenFile, Fatal> {
 pub struct AccessSetup {
     tokens: TokenFile,
     operators: Option<OperatorListener>,
+    users: Option<LocalUsers>,
 }
 
 impl AccessSetup {
     /// Reads the token hashes and, if the operator token is on, binds the listener for it.
-    pub fn begin(settings: &Settings, clients: &dyn Listener) -> Result<AccessSetup, Fatal> {
+    pub async fn begin(settings: &Settings, clients: &dyn Listener) -> Result<AccessSetup, Fatal> {
         let bind = || OperatorListener::bind(clients.local_addr()?);
         let operators = settings.access.operator_token.then(bind).transpose();
         Ok(AccessSetup {
             tokens: read_tokens(settings)?,
             operators: operators
                 .map_err(|error| Fatal::address("listen", &settings.listen, &error))?,
+            users: local_users(settings, clients).await?,
         })
+    }
+
+    /// The Unix users that the HTTP port serves. `None`: all.
+    pub fn http_users(&self) -> Option<LocalUsers> {
+        self.users
+    }
+
+    /// Returns the environment in which the node listens for other nodes and calls them, and the
+    /// Unix users that its listener must check. With roles and without TLS, the network itself
+    /// connects only processes of the same user.
+    pub fn between_nodes(&self, settings: &Settings, env: &Env) -> (Env, Option<LocalUsers>) {
+        let mut env = env.clone();
+        if has_roles_without_tls(settings) {
+            env.net = Arc::new(SameUserNet);
+            return (env, None);
+        }
+        if let Some(users) = self.users {
+            env.net = Arc::new(users);
+        }
+        (env, self.users)
     }
 
     /// Opens or creates the operator token if it is on, and returns the role checks. Spawns a task
@@ -126,11 +175,17 @@ impl AccessSetup {
                     settings.data_dir.display()
                 ))
             })?;
+        let users = self.users.map(|users| with_worker(users, settings));
         let hashes = &settings.access.token_hashes;
         let access = Arc::new(match (&token, hashes.is_some() || settings.tls.is_on()) {
             (token, true) => Access::new(self.tokens, token.as_ref()),
             (Some(token), false) => Access::operator_only(token),
-            (None, false) => return Ok(RoleChecks::default()),
+            (None, false) => {
+                return Ok(RoleChecks {
+                    users,
+                    ..RoleChecks::default()
+                });
+            }
         });
         if let Some(path) = hashes {
             tokio::spawn(access.clone().follow(path.clone(), env.clock.clone()));
@@ -138,6 +193,7 @@ impl AccessSetup {
         Ok(RoleChecks {
             access: Some(access),
             operators: self.operators.zip(token),
+            users,
         })
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::Request;
 use axum::response::IntoResponse;
+use billing_access::LocalUsers;
 use billing_core::Ledger;
 use billing_env::Env;
 use billing_observe::{HttpServer, probes};
@@ -66,6 +67,7 @@ impl Http {
         config: &Config,
         env: &Env,
         tls: Option<&Tls>,
+        users: Option<LocalUsers>,
     ) -> Result<Http, Fatal> {
         let settings = &config.settings;
         let started = Arc::new(OnceLock::new());
@@ -76,7 +78,10 @@ impl Http {
             let tls = tls.cloned();
             let accept = move |listener| {
                 let acceptor = Acceptor::new(listener, clock, "HTTP", max);
-                acceptor.tls(tls, Port::Http).with_origins()
+                acceptor
+                    .tls(tls, Port::Http)
+                    .local_users(users, Port::Http)
+                    .with_origins()
             };
             let server = HttpServer::start(address, max, accept, router(&started)).await;
             server.map_err(|error| Fatal::address("http-listen", address, &error))

@@ -16,7 +16,7 @@ use billing_store::{Disk, Identity, StoreError};
 use bytes::Bytes;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::access::{self, AccessSetup};
+use crate::access::AccessSetup;
 use crate::cluster_name::ledger_of;
 use crate::config::{self, Config};
 use crate::exit::Fatal;
@@ -118,10 +118,10 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
     })?;
     let connections_max = open_files::connections_that_fit(settings.connections_max)?;
     let client_listener = listen(&env, "listen", &settings.listen).await?;
-    let access = AccessSetup::begin(settings, &*client_listener)?;
-    let node_env = access::node_env(settings, &env);
+    let access = AccessSetup::begin(settings, &*client_listener).await?;
+    let (node_env, node_users) = access.between_nodes(settings, &env);
     let node_listener = listen(&node_env, "raft-listen", &settings.raft_listen).await?;
-    let mut http = Http::start(&config, &env, tls.as_ref()).await?;
+    let mut http = Http::start(&config, &env, tls.as_ref(), access.http_users()).await?;
     let members = members(&config, &*client_listener, &*node_listener);
     let own = members.get(&settings.node_id).cloned();
     let (disk, bootstrap_config) = match (opened, &join, &own) {
@@ -144,6 +144,7 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
         bootstrap: bootstrap_config,
         standby: settings.standby,
         tls,
+        users: node_users,
         heartbeat: settings.heartbeat,
         election_timeout_min: settings.election_timeout_min,
         election_timeout_max: settings.election_timeout_max,

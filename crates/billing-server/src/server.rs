@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_access::{Access, OperatorListener, OperatorToken};
+use billing_access::{Access, LocalUsers, OperatorListener, OperatorToken};
 use billing_core::Ledger;
 use billing_env::{Env, Listener};
 use billing_proto::status::NO_MAJORITY;
@@ -69,6 +69,8 @@ pub struct RoleChecks {
     pub access: Option<Arc<Access>>,
     /// The socket where local programs present the operator token.
     pub operators: Option<(OperatorListener, OperatorToken)>,
+    /// The Unix users that the port for clients serves. `None`: all.
+    pub users: Option<LocalUsers>,
 }
 
 /// A node that serves clients.
@@ -150,7 +152,9 @@ impl Serving {
         let clock = env.clock.clone();
         let acceptor = Acceptor::new(listener, clock, "client", limits.connections_max);
         let mut served = serve_clients(
-            acceptor.tls(node.tls().cloned(), Port::Clients),
+            acceptor
+                .tls(node.tls().cloned(), Port::Clients)
+                .local_users(roles.users, Port::Clients),
             admission.with_spans(spans),
             routes,
             Box::pin(accepting.clone().cancelled_owned()),

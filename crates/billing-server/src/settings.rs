@@ -68,8 +68,8 @@ pub struct Settings {
     #[command(flatten)]
     pub tls: TlsSettings,
 
-    /// Without TLS, serve plain text beyond this machine. Anyone on that network can then move
-    /// money
+    /// Without TLS, serve every Unix user, and plain text beyond this machine. Anyone who reaches a
+    /// port can then move money
     #[arg(long, env = "BILLINGD_INSECURE")]
     pub insecure: bool,
 
@@ -167,10 +167,16 @@ pub struct AccessSettings {
     #[arg(long, value_name = "FILE", env = "BILLINGD_TOKEN_HASHES")]
     pub token_hashes: Option<PathBuf>,
 
-    /// For one machine without certificates: keep a token in the data folder, and let callers
+    /// For one machine without certificates: keep a token in the data folder, and let programs
     /// without it only read, lease and charge. billingctl finds it if its user can read the folder
     #[arg(long, env = "BILLINGD_OPERATOR_TOKEN")]
     pub operator_token: bool,
+
+    /// The name or number of the Unix user who runs billing-worker on this machine. Without
+    /// certificates or --token-hashes, the address for clients serves that user too, beside this
+    /// node's own user and root
+    #[arg(long, value_name = "USER", env = "BILLINGD_WORKER_USER")]
+    pub worker_user: Option<String>,
 }
 
 /// A cluster that waits longer than this for a new leader looks dead to its clients.

@@ -17,3 +17,4 @@ mod restore;
 mod roles;
 mod standby;
 mod tls;
+mod unix_users;

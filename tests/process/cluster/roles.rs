@@ -646,6 +646,7 @@ async fn without_the_operator_token_a_worker_charges_and_corrects_nothing() -> R
 async fn another_unix_user_is_neither_operator_nor_node() -> Result<()> {
     const NODE_USER: u32 = 64_001;
     const OTHER_USER: u32 = 64_002;
+    const WORKER_USER: u32 = 64_003;
     let enter = format!("setpriv --reuid={NODE_USER} --pdeathsig=keep");
     let host = NodeHost::here(enter.split(' ').map(String::from));
     let entered = host.command("true").status();
@@ -665,7 +666,10 @@ async fn another_unix_user_is_neither_operator_nor_node() -> Result<()> {
     options.nodes = 1;
     options.hosts = vec![host];
     options.billingd = Some(folder.path().join("billingd"));
-    options.flags = vec!["--operator-token".to_owned()];
+    options.flags = vec![
+        "--operator-token".to_owned(),
+        format!("--worker-user={WORKER_USER}"),
+    ];
     let cluster = Cluster::start(options).await?;
     let run_as = |user, line: &str| {
         let mut command = Command::new(folder.path().join("billingctl"));
@@ -678,9 +682,12 @@ async fn another_unix_user_is_neither_operator_nor_node() -> Result<()> {
             .env("BILLINGCTL_ENDPOINTS", cluster.endpoint(1))
             .env("SUDO_USER", "ana"))
     };
-    run_as(OTHER_USER, "lease acquire inv-1")?.expect(0, &[])?;
-    run_as(OTHER_USER, PAUSE)?.expect(2, &["needs the role operator"])?;
-    run_as(OTHER_USER, "invoice generate 1 --submit")?.expect(2, &["needs a token"])?;
+    for line in ["lease acquire inv-1", "cluster backup --out -", PAUSE] {
+        run_as(OTHER_USER, line)?.expect(2, &["serves only the Unix user", "--token-hashes"])?;
+    }
+    run_as(WORKER_USER, "lease acquire inv-1")?.expect(0, &[])?;
+    run_as(WORKER_USER, PAUSE)?.expect(2, &["needs the role operator"])?;
+    run_as(WORKER_USER, "invoice generate 1 --submit")?.expect(2, &["needs a token"])?;
     run_as(NODE_USER, "whoami")?.expect(0, &["unix:64001", "operator"])?;
     run_as(0, PAUSE)?.expect(0, &[])?;
     assert_eq!(

@@ -1,4 +1,5 @@
-//! Turns away requests that are not meant for these routes or for this ledger.
+//! Turns away requests that are not meant for these routes or for this ledger, and those of a Unix
+//! user that the node does not serve.
 //!
 //! Keeps web pages from using the routes through a visitor's browser, which can reach a loopback
 //! port and sends its client certificate without being asked. No route reads the web UI's cookie.
@@ -8,6 +9,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use billing_access::{Origin, STRANGER_REFUSAL};
 use billing_page::Options;
 use billing_rpc::LedgerName;
 use http::HeaderMap;
@@ -21,13 +23,17 @@ pub struct AcceptedNames {
     pub ledger: LedgerName,
 }
 
-/// Runs both checks, and names this node's ledger in each response to a program. They are one
+/// Runs all checks, and names this node's ledger in each response to a program. They are one
 /// layer, because each layer clones and boxes all layers below it for each request.
 pub async fn check(
     State(own): State<Arc<AcceptedNames>>,
     request: Request,
     next: Next,
 ) -> Response {
+    let origin = request.extensions().get::<Origin>();
+    if origin.is_some_and(|origin| origin.is_stranger) {
+        return Problem::new(Code::Forbidden, STRANGER_REFUSAL).into_response();
+    }
     if let Err(problem) = only_programs(&own.page, request.headers()) {
         return problem.into_response();
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use billing_access::LocalUsers;
 use billing_core::{LedgerId, TtlMs};
 use billing_tls::Tls;
 
@@ -22,6 +23,8 @@ pub struct NodeConfig {
     pub standby: bool,
     /// For all ports, and for calls to other nodes. `None`: plain text.
     pub tls: Option<Tls>,
+    /// The Unix users that the port for nodes serves. `None`: all.
+    pub users: Option<LocalUsers>,
     pub heartbeat: Duration,
     pub election_timeout_min: Duration,
     pub election_timeout_max: Duration,
@@ -57,6 +60,7 @@ impl NodeConfig {
             bootstrap: None,
             standby: false,
             tls: None,
+            users: None,
             heartbeat: Duration::from_millis(225),
             election_timeout_min: Duration::from_millis(1_000),
             election_timeout_max: Duration::from_millis(1_300),

@@ -439,7 +439,9 @@ async fn serve(
     let clock = node.env.clock.clone();
     let acceptor = Acceptor::new(listener, clock, "node", NODE_CONNECTIONS_MAX);
     let served = serve_nodes(
-        acceptor.tls(node.config.tls.clone(), Port::Nodes),
+        acceptor
+            .tls(node.config.tls.clone(), Port::Nodes)
+            .local_users(node.config.users, Port::Nodes),
         Arc::new(service),
         PEER_MESSAGE_BYTES_MAX,
         Box::pin(async move { until_true(&mut closes).await }),

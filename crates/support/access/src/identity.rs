@@ -166,6 +166,9 @@ pub struct Origin {
     /// The identity that the caller proved when it connected: with a certificate, or with the
     /// operator token on the node's Unix socket.
     pub certificate: Option<Arc<Identity>>,
+    /// The node serves only certain Unix users, and could not confirm that the caller is one of
+    /// them. Such a caller gets only probes and metrics.
+    pub is_stranger: bool,
 }
 
 impl From<SocketAddr> for Origin {
@@ -173,6 +176,7 @@ impl From<SocketAddr> for Origin {
         Origin {
             address,
             certificate: None,
+            is_stranger: false,
         }
     }
 }

@@ -9,17 +9,11 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use tokio::net::{UnixListener, UnixStream};
 
-pub(crate) const ROOT: u32 = 0;
-
 /// Whether this system has abstract Unix sockets. Without them, the operator token and
 /// [`SameUserNet`](crate::SameUserNet) neither listen nor connect.
 #[must_use]
 pub const fn has_local_sockets() -> bool {
     cfg!(target_os = "linux")
-}
-
-pub(crate) fn own_uid() -> u32 {
-    rustix::process::geteuid().as_raw()
 }
 
 /// Returns the Unix user id of the process at the other end.
@@ -58,30 +52,4 @@ pub(crate) async fn connect(purpose: &str, address: &str) -> io::Result<(UnixStr
         }
     }
     Err(failure)
-}
-
-/// Whether the user `uid` listens on the TCP address `port`.
-pub(crate) fn listens(uid: u32, port: SocketAddr) -> io::Result<bool> {
-    const LISTEN: &str = "0A";
-    let (table, octets) = match port {
-        SocketAddr::V4(port) => ("/proc/net/tcp", port.ip().octets().to_vec()),
-        SocketAddr::V6(port) => ("/proc/net/tcp6", port.ip().octets().to_vec()),
-    };
-    // The kernel prints an address as 32-bit words in the machine's byte order.
-    let words = octets
-        .as_chunks::<4>()
-        .0
-        .iter()
-        .map(|word| hex::encode_upper(u32::from_ne_bytes(*word).to_be_bytes()));
-    let wanted = format!("{}:{:04X}", words.collect::<String>(), port.port());
-    for line in io::BufRead::lines(io::BufReader::new(std::fs::File::open(table)?)) {
-        let line = line?;
-        let fields: Vec<&str> = line.split_whitespace().collect();
-        if let [_, local, _, LISTEN, _, _, _, owner, ..] = fields[..]
-            && local == wanted
-        {
-            return Ok(owner.parse() == Ok(uid));
-        }
-    }
-    Ok(false)
 }

@@ -7,7 +7,8 @@ use std::net::SocketAddr;
 use billing_env::{BoxFuture, BoxIo, Listener, Net, RealNet};
 use tokio::net::UnixListener;
 
-use crate::local_socket::{self, own_uid, peer_uid};
+use crate::local_socket::{self, peer_uid};
+use crate::unix_user::own_uid;
 
 const PURPOSE: &str = "nodes";
 

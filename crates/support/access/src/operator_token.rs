@@ -16,8 +16,10 @@ use rustix::fs::OFlags;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 
-use crate::local_socket::{self, ROOT, own_uid, peer_uid};
+use crate::local_socket::{self, peer_uid};
+use crate::socket_table::{SocketTable, TcpEnd};
 use crate::token_file::{Hash, draw_token, is_token, sha256};
+use crate::unix_user::{ROOT, name_of, own_uid};
 use crate::{Identity, Origin, Role, files};
 
 const FILE: &str = "operator-token";
@@ -74,14 +76,7 @@ fn read_token(folder: &Path, owner: u32) -> io::Result<String> {
 
 /// `unix:root`, or `unix:root sudo:ana`. The kernel proves the user. The caller states `sudo_user`.
 fn unix_identity(uid: u32, sudo_user: &[u8]) -> Option<Identity> {
-    let uid = uid.to_string();
-    let users = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
-    let entry = users
-        .lines()
-        .find(|line| line.split(':').nth(2) == Some(&uid));
-    let user = entry
-        .and_then(|line| line.split(':').next())
-        .unwrap_or(&uid);
+    let user = name_of(uid).unwrap_or_else(|| uid.to_string());
     let mut name = format!("unix:{user}");
     if !sudo_user.is_empty() {
         name = format!("{name} sudo:{}", sudo_user.escape_ascii());
@@ -155,7 +150,9 @@ async fn present_token(address: &str) -> io::Result<UnixStream> {
     let (mut stream, port) = local_socket::connect(PURPOSE, address).await?;
     let node = peer_uid(&stream)?;
     // Another user could bind the socket beside a node that has no operator token.
-    let trusted = node == own_uid() || (own_uid() == ROOT && local_socket::listens(node, port)?);
+    let listener = TcpEnd::listening(port);
+    let trusted = node == own_uid()
+        || (own_uid() == ROOT && SocketTable::Proc.owner(listener).await? == node);
     if !trusted {
         return Err(io::ErrorKind::PermissionDenied.into());
     }

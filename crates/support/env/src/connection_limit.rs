@@ -244,7 +244,7 @@ impl AsyncWrite for LimitedIo {
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
         let written = self.io(cx)?.poll_write(cx, buf);
-        if written.is_ready() {
+        if written.is_ready() && !buf.is_empty() {
             self.state.0.lock().safe_until = self.limit.clock.monotonic() + AGE_MIN;
         }
         written

@@ -6,14 +6,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_access::Origin;
+use billing_access::{LocalUsers, Origin};
 use billing_env::{BoxIo, Clock, Listener};
 use billing_tls::{Port, Tls};
 use futures::stream::{BoxStream, Stream, StreamExt};
 use tokio::sync::Semaphore;
 
 use crate::connection::Connection;
-use crate::handshakes::Handshakes;
+use crate::handshakes::{Handshakes, Proof};
 
 /// Pause after a failed accept. The usual cause is a lack of file descriptors, which an immediate
 /// retry would not solve.
@@ -30,7 +30,7 @@ pub struct Acceptor {
     /// A connection was refused and logged. Further ones are not logged until the open connections
     /// have fallen to half of the bound.
     refusing: bool,
-    /// `None`: plain text.
+    /// `None`: plain text, for every caller.
     handshakes: Option<Handshakes>,
 }
 
@@ -57,8 +57,22 @@ impl Acceptor {
     /// Turns TLS on, if `tls` is given. A connection is then yielded only after its handshake, but
     /// counts towards the bound as soon as it is accepted.
     #[must_use]
-    pub fn tls(mut self, tls: Option<Tls>, port: Port) -> Acceptor {
-        self.handshakes = tls.map(|tls| Handshakes::new(tls, port, self.clock.clone()));
+    pub fn tls(self, tls: Option<Tls>, port: Port) -> Acceptor {
+        self.demand(tls.map(Proof::Tls), port)
+    }
+
+    /// Checks the Unix user of each connection, if `users` is given. It takes the place of TLS. The
+    /// port for nodes refuses another user. The other ports yield the connection with
+    /// [`Origin::is_stranger`], so that their servers can still answer probes.
+    #[must_use]
+    pub fn local_users(self, users: Option<LocalUsers>, port: Port) -> Acceptor {
+        self.demand(users.map(Proof::UnixUser), port)
+    }
+
+    fn demand(mut self, proof: Option<Proof>, port: Port) -> Acceptor {
+        if let Some(proof) = proof {
+            self.handshakes = Some(Handshakes::new(proof, port, self.clock.clone()));
+        }
         self
     }
 
@@ -104,7 +118,9 @@ impl Acceptor {
                     let connection = Connection::new(io, from.into(), &*self.clock, permit);
                     match &mut self.handshakes {
                         None => return Ok(connection),
-                        Some(handshakes) => handshakes.begin(connection),
+                        Some(handshakes) => {
+                            handshakes.begin(connection, self.listener.local_addr()?)
+                        }
                     }
                 }
                 Err(_) if self.refusing => {}

@@ -2,13 +2,14 @@
 //! calls in flight, and names the leader, the ledger and this node's data folder in the response.
 //!
 //! A call counts until its whole response is sent, also when that is a stream. Health checks do not
-//! count, so that an overloaded node can still answer them. They need no role either.
+//! count, so that an overloaded node can still answer them. Any Unix user may make them,
+//! and needs no role.
 
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
-use billing_access::Access;
+use billing_access::{Access, Origin, STRANGER_REFUSAL};
 use billing_proto::status::{
     CLUSTER_OF, FOLDER_ID, LEADER_ADDRESS, LEADER_ID, LEDGER, NAMED, not_applied, other_ledger,
     queue_full, unmet_condition,
@@ -228,6 +229,13 @@ where
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let admission = self.admission.clone();
+        let origin = request.extensions().get::<Origin>();
+        if origin.is_some_and(|origin| origin.is_stranger)
+            && !request.uri().path().starts_with(UNCOUNTED)
+        {
+            let response = Status::unauthenticated(STRANGER_REFUSAL).into_http();
+            return Box::pin(async move { Ok(response) });
+        }
         // It names no leader, because the caller must not follow one of another ledger.
         if let Err(refusal) = admission.check_ledger(&mut request) {
             let mut response = refusal.into_http();

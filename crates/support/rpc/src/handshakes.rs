@@ -1,10 +1,13 @@
-//! Runs the TLS handshakes of one listener side by side, so that a silent socket delays no other.
-//! Tells a caller that is refused, such as one that speaks plain text, why.
+//! Finds out who has opened each connection of one listener, by a TLS handshake or by its Unix user.
+//! These checks run side by side, so that a slow one delays no other. Tells a caller that is
+//! refused, such as one that speaks plain text, why.
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use billing_access::LocalUsers;
 use billing_env::{BoxFuture, BoxIo, Clock, MonoTime};
 use billing_tls::{Accepted, HandshakeError, Port, Tls};
 use futures::StreamExt;
@@ -21,26 +24,35 @@ const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 const WARN_EVERY: Duration = Duration::from_secs(10);
 /// Concurrent calls on a refused connection: as many as hyper sends before it knows the limit.
 const REFUSED_STREAMS_MAX: u32 = 100;
+const HANDSHAKE_FAILED: &str = "a TLS handshake failed";
+const OTHER_USERS_NODE: &str = "this node serves only the Unix user who runs it, and root: run all \
+    nodes as one user, or give them certificates";
+
+/// How a listener learns who calls.
+pub(crate) enum Proof {
+    Tls(Tls),
+    UnixUser(LocalUsers),
+}
 
 /// The handshakes under way. Each counts as an open connection of the listener, which bounds their
 /// number.
 pub(crate) struct Handshakes {
-    listener: Arc<TlsListener>,
+    checker: Arc<Checker>,
     running: FuturesUnordered<BoxFuture<'static, Option<Connection>>>,
 }
 
-struct TlsListener {
-    tls: Tls,
+struct Checker {
+    proof: Proof,
     port: Port,
     clock: Arc<dyn Clock>,
     next_warning: Mutex<MonoTime>,
 }
 
 impl Handshakes {
-    pub fn new(tls: Tls, port: Port, clock: Arc<dyn Clock>) -> Handshakes {
+    pub fn new(proof: Proof, port: Port, clock: Arc<dyn Clock>) -> Handshakes {
         Handshakes {
-            listener: Arc::new(TlsListener {
-                tls,
+            checker: Arc::new(Checker {
+                proof,
                 port,
                 clock,
                 next_warning: Mutex::default(),
@@ -49,14 +61,14 @@ impl Handshakes {
         }
     }
 
-    /// Queues the TLS handshake of a connection. It fails after `HANDSHAKE_WITHIN`.
-    pub fn begin(&mut self, connection: Connection) {
-        let listener = self.listener.clone();
+    /// Queues the check of a connection to the address `to`. It fails after `HANDSHAKE_WITHIN`.
+    pub fn begin(&mut self, connection: Connection, to: SocketAddr) {
+        let checker = self.checker.clone();
         self.running.push(Box::pin(async move {
             tokio::select! {
                 biased;
-                () = listener.clock.sleep(HANDSHAKE_WITHIN) => None,
-                secured = listener.secure(connection) => secured,
+                () = checker.clock.sleep(HANDSHAKE_WITHIN) => None,
+                checked = checker.check(connection, to) => checked,
             }
         }));
     }
@@ -73,24 +85,59 @@ impl Handshakes {
     }
 }
 
-impl TlsListener {
-    async fn secure(&self, mut connection: Connection) -> Option<Connection> {
+impl Checker {
+    async fn check(&self, connection: Connection, to: SocketAddr) -> Option<Connection> {
+        match &self.proof {
+            Proof::Tls(tls) => self.secure(tls, connection).await,
+            Proof::UnixUser(users) => self.check_user(*users, connection, to).await,
+        }
+    }
+
+    async fn check_user(
+        &self,
+        users: LocalUsers,
+        mut connection: Connection,
+        to: SocketAddr,
+    ) -> Option<Connection> {
         let from = connection.origin.address;
-        match self.tls.accept(connection.io, self.port).await {
+        let Err(error) = users.check(&mut connection.io, from, to).await else {
+            return Some(connection);
+        };
+        // Other failures are usual: Prometheus runs as another user, and a probe closes at once.
+        if self.port == Port::Nodes && error.kind() == io::ErrorKind::PermissionDenied {
+            self.log_refusal(from, &error.to_string(), "a node's connection was refused");
+        } else {
+            tracing::debug!(%from, port = ?self.port, %error, "a caller is a stranger");
+        }
+        match self.port {
+            Port::Clients | Port::Http => {
+                connection.origin.is_stranger = true;
+                Some(connection)
+            }
+            Port::Nodes => {
+                refuse_grpc(connection.io, OTHER_USERS_NODE).await;
+                None
+            }
+        }
+    }
+
+    async fn secure(&self, tls: &Tls, mut connection: Connection) -> Option<Connection> {
+        let from = connection.origin.address;
+        match tls.accept(connection.io, self.port).await {
             Ok(Accepted::Secure(io, identity)) => {
                 connection.io = io;
                 connection.origin.certificate = identity.map(Arc::new);
                 return Some(connection);
             }
             Ok(Accepted::Refused(io, why)) => {
-                self.log_refusal(from, why);
+                self.log_refusal(from, why, HANDSHAKE_FAILED);
                 match self.port {
                     Port::Clients | Port::Nodes => refuse_grpc(io, why).await,
                     Port::Http => refuse_http(io, why).await,
                 }
             }
             Err(error) if HandshakeError::find(&error).is_some() => {
-                self.log_refusal(from, &error.to_string());
+                self.log_refusal(from, &error.to_string(), HANDSHAKE_FAILED);
             }
             // Probes and followers connect and close without a handshake.
             Err(_) => {}
@@ -98,15 +145,15 @@ impl TlsListener {
         None
     }
 
-    fn log_refusal(&self, from: SocketAddr, why: &str) {
+    fn log_refusal(&self, from: SocketAddr, why: &str, message: &str) {
         let now = self.clock.monotonic();
         let port = self.port;
         let mut next_warning = self.next_warning.lock();
         if now >= *next_warning {
             *next_warning = now + WARN_EVERY;
-            tracing::warn!(%from, ?port, why, "a TLS handshake failed");
+            tracing::warn!(%from, ?port, why, "{message}");
         } else {
-            tracing::debug!(%from, ?port, why, "a TLS handshake failed");
+            tracing::debug!(%from, ?port, why, "{message}");
         }
     }
 }

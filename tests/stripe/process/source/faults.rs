@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use billing_testkit::harness::steps::repository_path;
+use billing_testkit::harness::steps::{one_node, repository_path};
 use billing_testkit::harness::{
     Output, Process, Provider, Signal, TIMEOUT, binary, free_ports, run, wait_until,
 };
@@ -429,7 +429,9 @@ async fn a_read_only_file_gets_no_charge() -> Result<()> {
     const NOBODY: u32 = 65_534;
     let shop = Shop::sqlite()?;
     open_shop(&shop, COLUMNS, "(1, 'ana')").await?;
-    let billing = Billing::start(&shop).await?;
+    let mut node = one_node(shop.path("cluster"));
+    node.flags.push(format!("--worker-user={NOBODY}"));
+    let billing = Billing::with_node(&shop, node, &[]).await?;
     let folder = shop.folder.path();
     let file = Path::new(&shop.url);
     // Another user may have no access to the folder of the build.

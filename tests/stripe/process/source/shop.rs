@@ -7,8 +7,8 @@ use anyhow::{Context, Result};
 use billing_source::{Config, Database, Location, Source};
 use billing_testkit::harness::steps::{billingctl, command, end_sessions, one_node, start_in};
 use billing_testkit::harness::{
-    Cluster, Direction, Finished, HoldingProxy, MariaDb, Postgres, Process, Provider, TIMEOUT, run,
-    wait_until,
+    Cluster, ClusterOptions, Direction, Finished, HoldingProxy, MariaDb, Postgres, Process,
+    Provider, TIMEOUT, run, wait_until,
 };
 
 use crate::common::worker_command;
@@ -301,7 +301,15 @@ impl Billing<'_> {
     }
 
     pub async fn with_sandbox<'a>(shop: &'a Shop, flags: &[&str]) -> Result<Billing<'a>> {
-        let options = one_node(shop.path("cluster"));
+        Billing::with_node(shop, one_node(shop.path("cluster")), flags).await
+    }
+
+    /// `flags` go to the sandbox.
+    pub async fn with_node<'a>(
+        shop: &'a Shop,
+        options: ClusterOptions,
+        flags: &[&str],
+    ) -> Result<Billing<'a>> {
         Ok(Billing {
             cluster: Cluster::start(options).await?,
             provider: Provider::start(shop.folder.path(), flags).await?,

@@ -188,7 +188,7 @@ impl Cluster {
         let access = self.tokens.clone().map(|tokens| Access::new(tokens, None));
         let roles = RoleChecks {
             access: access.map(Arc::new),
-            operators: None,
+            ..RoleChecks::default()
         };
         let process = Process {
             serving: Serving::start_with(env, node, clients, self.limits, roles, None).await?,
