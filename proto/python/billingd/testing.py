@@ -13,6 +13,7 @@ import os
 import platform
 import shutil
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Iterator
@@ -40,6 +41,10 @@ _FLAGS = (
     "--raft-listen=127.0.0.1:0",
     "--http-listen=off",
     "--log-format=json",
+)
+# macOS does not tell a node which Unix user calls.
+_INSECURE_ON_MACOS = (
+    "billingd: on macOS, the test node runs with --insecure: every user of this machine can call it"
 )
 _HOW_TO_GET_IT = (
     "Get billingd-bin's wheel for your platform from a release of billingd, or from "
@@ -84,6 +89,9 @@ def start_node(*flags: str) -> Iterator[Node]:
     environment = {
         name: value for name, value in os.environ.items() if not name.startswith("BILLINGD_")
     }
+    if platform.system() == "Darwin":
+        environment["BILLINGD_INSECURE"] = "true"
+        print(_INSECURE_ON_MACOS, file=sys.stderr)
     with tempfile.TemporaryDirectory(prefix="billingd-") as folder:
         log = Path(folder, "node.log")
         command = [program, f"--data-dir={Path(folder, 'data')}", *_FLAGS, *flags]

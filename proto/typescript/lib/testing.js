@@ -23,6 +23,9 @@ const FLAGS = [
   "--http-listen=127.0.0.1:0",
   "--log-format=json",
 ];
+// macOS does not tell a node which Unix user calls.
+const INSECURE_ON_MACOS =
+  "on macOS, the test node runs with --insecure: every user of this machine can call it";
 const HOW_TO_GET_IT =
   "Get billingd-bin's file for your platform from a release of billingd, or from " +
   "`make billingd-bin` in a clone. " +
@@ -95,6 +98,10 @@ async function startNode(...flags) {
   const program = process.env.BILLINGD_PROGRAM || packagedProgram() || "billingd";
   // The settings of a real node, such as BILLINGD_PEERS, must not reach this one.
   const variables = Object.entries(process.env).filter(([name]) => !name.startsWith("BILLINGD_"));
+  if (process.platform === "darwin") {
+    variables.push(["BILLINGD_INSECURE", "true"]);
+    process.emitWarning(`billingd: ${INSECURE_ON_MACOS}`);
+  }
   const folder = mkdtempSync(join(tmpdir(), "billingd-"));
   const log = join(folder, "node.log");
   const output = openSync(log, "w");

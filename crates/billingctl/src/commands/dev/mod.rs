@@ -23,7 +23,7 @@ use self::{
     folder::Folder,
     ports::Port,
     processes::{Logs, Processes, Role},
-    programs::{Programs, Webhooks},
+    programs::{NODES_ARE_INSECURE, Programs, Webhooks},
     rehearsal::Rehearsal,
     sample::Sample,
 };
@@ -58,6 +58,11 @@ pub async fn run(mut context: Context<'_, '_>, args: Dev) -> Result<Exit, Proble
         Signals::listen()?
     };
     let folder = Folder::open(&args, &context.env)?;
+    if NODES_ARE_INSECURE {
+        context.say(
+            "on macOS, the nodes run with --insecure: every user of this machine can call them",
+        );
+    }
     let client = Client::builder().endpoints(folder.setup.ports.endpoints());
     let logs = if args.nodes_only {
         Logs::Stderr

@@ -14,6 +14,8 @@ use super::{
 };
 use crate::{args::Dev, failure::Problem};
 
+/// macOS does not tell a node which Unix user calls. The nodes still listen only on loopback.
+pub const NODES_ARE_INSECURE: bool = cfg!(target_os = "macos");
 const KEY_VARIABLE: &str = "BILLING_PROVIDER_KEY";
 const SANDBOX_KEY: &str = "sk_test_sandbox";
 const WEBHOOK_SECRET_VARIABLE: &str = "BILLING_WEBHOOK_SECRET";
@@ -109,6 +111,9 @@ impl Programs {
             .args(["--http-listen", &own.web_ui.to_string()])
             .arg("--data-dir")
             .arg(folder.of_node(id));
+        if NODES_ARE_INSECURE {
+            command.arg("--insecure");
+        }
         // Nodes alone may have been restored from the backup of a ledger with another id.
         if !setup.is_nodes_only() || !setup.bootstrapped {
             command.args(["--ledger-id", &setup.ledger_id]);

@@ -249,6 +249,10 @@ impl Cluster {
             .arg("--data-dir")
             .arg(self.data(id))
             .args(&self.options.flags);
+        // `make example` also runs there, where a node cannot tell which Unix user calls.
+        if cfg!(target_os = "macos") {
+            command.env("BILLINGD_INSECURE", "true");
+        }
         if self.options.http {
             command.env_remove(HTTP_LISTEN);
         }

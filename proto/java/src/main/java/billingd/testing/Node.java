@@ -140,6 +140,12 @@ public final class Node implements AutoCloseable {
         builder.command().addAll(List.of(flags));
         // The settings of a real node, such as BILLINGD_PEERS, must not reach this one.
         builder.environment().keySet().removeIf(name -> name.startsWith("BILLINGD_"));
+        // macOS does not tell a node which Unix user calls.
+        if (System.getProperty("os.name").startsWith("Mac")) {
+            builder.environment().put("BILLINGD_INSECURE", "true");
+            System.err.println("billingd: on macOS, the test node runs with --insecure:"
+                    + " every user of this machine can call it");
+        }
         process = builder.redirectErrorStream(true).redirectOutput(log().toFile()).start();
         process.getOutputStream().close();
     }
