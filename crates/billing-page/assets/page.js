@@ -1,15 +1,75 @@
 // Refreshes the elements with `data-live` from the page's own URL. Changes only the nodes that
-// differ, so that focus, selection and scroll position stay. The page also works without this file.
+// differ, so that focus, selection and scroll position stay. Also sends the page secret, without
+// which a sign-in's cookie counts for nothing. A viewer who needs no sign-in can do without this file.
 
 const REFRESH_MS = 2_000;
 // After this time without an answer, the page says that its data is old.
 const LATE_MS = 6_000;
 const TIMEOUT_MS = 65_000;
+const PAGE_SECRET = "page-secret";
 
 const byId = (id) => document.getElementById(id);
 const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 let paused = false;
 let heldBySelection = false;
+
+// Unlike a cookie, the storage belongs to one port. A browser may refuse all access to it.
+function pageSecret() {
+  try {
+    return localStorage.getItem(PAGE_SECRET) ?? "";
+  } catch {
+    return "";
+  }
+}
+
+function drawPageSecret() {
+  const bytes = [...crypto.getRandomValues(new Uint8Array(16))];
+  const digits = bytes.map((byte) => byte.toString(16).padStart(2, "0"));
+  localStorage.setItem(PAGE_SECRET, digits.join(""));
+}
+
+function fetchThisPage(headers = {}, method = "GET") {
+  return fetch(location.href, {
+    method,
+    headers: { ...headers, [PAGE_SECRET]: pageSecret() },
+    signal: AbortSignal.timeout(TIMEOUT_MS),
+  });
+}
+
+const parse = async (response) =>
+  new DOMParser().parseFromString(await response.text(), "text/html");
+
+// A link cannot carry the page secret. With a form, the browser still streams the file to disk.
+function download(url) {
+  const form = Object.assign(document.createElement("form"), { method: "post", action: url });
+  document.body.appendChild(form).submit();
+  form.remove();
+}
+
+// Replaces the empty page that the node sends for a cookie alone.
+async function load() {
+  const loader = byId("loader");
+  if (location.pathname.endsWith(".csv")) {
+    loader.textContent = "Your download begins.";
+    download(location.href);
+    return;
+  }
+  try {
+    const response = await fetchThisPage();
+    const page = await parse(response);
+    // A search may have led to an invoice.
+    history.replaceState(history.state, "", response.url + location.hash);
+    document.title = page.title;
+    document.body.replaceWith(page.body);
+  } catch {
+    loader.textContent = "The node does not answer. Reload this page to try again.";
+    return;
+  }
+  document.querySelector("[autofocus]")?.focus();
+  // The browser cannot restore the position in a page that was still empty.
+  scrollTo(0, history.state?.scrollY ?? 0);
+  addEventListener("scrollend", () => history.replaceState({ scrollY }, ""));
+}
 
 // Nodes with the same key show the same thing. A link never turns into a link to something else.
 function key(node) {
@@ -93,11 +153,9 @@ async function refresh() {
   const late = setTimeout(noAnswer, LATE_MS);
   const costly = [...document.querySelectorAll(".costly:not(:empty)")];
   try {
-    const response = await fetch(location.href, {
-      headers: { "shown-versions": costly.map((section) => section.dataset.version).join(" ") },
-      signal: AbortSignal.timeout(TIMEOUT_MS),
-    });
-    const fresh = new DOMParser().parseFromString(await response.text(), "text/html");
+    const versions = costly.map((section) => section.dataset.version).join(" ");
+    const response = await fetchThisPage({ "shown-versions": versions });
+    const fresh = await parse(response);
     if (paused) return;
     if (response.ok) {
       heldBySelection = false;
@@ -154,6 +212,23 @@ async function keepFresh(atOnce) {
   }
 }
 
+// Each sign-in gets a new secret, because another program may have had this port before.
+addEventListener("submit", ({ target }) => {
+  if (target.id === "sign-in") drawPageSecret();
+});
+
+// Other forms would put the secret into the address.
+addEventListener("formdata", ({ target, formData }) => {
+  if (target.getAttribute("method") === "post") formData.set(PAGE_SECRET, pageSecret());
+});
+
+addEventListener("click", (click) => {
+  const link = click.target.closest("a[download]");
+  if (!link || !pageSecret()) return;
+  click.preventDefault();
+  download(link.href);
+});
+
 // The second click of a double click would confirm a form that the first one has only just brought.
 addEventListener("click", (click) => {
   if (click.detail > 1 && click.target.closest("button.primary")) click.preventDefault();
@@ -168,6 +243,8 @@ addEventListener("input", ({ target }) => {
   const button = Object.assign(target.form.querySelector("button.primary"), preview);
   button.textContent = "Show the new balance";
 });
+
+if (byId("loader")) await load();
 
 // The answer to a form, such as its new balance, must not stay in the browser's history as a POST.
 // It is never cached, so Back would end at an error page. Now Back and Reload ask for a new form.
@@ -186,6 +263,6 @@ if (byId("connection")) keepFresh(!zoneWasKnown);
 
 // A link from another site arrives without the SameSite cookie. Our own request carries it.
 if (byId("sign-in") && location.pathname !== "/sign-in") {
-  const { ok } = await fetch(location.href, { method: "HEAD" });
+  const { ok } = await fetchThisPage({}, "HEAD");
   if (ok) location.replace(location.href.split("#")[0]);
 }

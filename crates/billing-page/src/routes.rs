@@ -12,7 +12,7 @@ use jiff::tz::TimeZone;
 use tonic::{Code, Status};
 
 use crate::api::Api;
-use crate::sign_ins::SIGN_IN_TIME;
+use crate::sign_ins::{PAGE_SECRET, SIGN_IN_TIME, SignInKey};
 use crate::views::{self, layout, sign_in};
 use crate::visit::{Fields, Visit, cookie, time_zone};
 use crate::words::{sentence, status_sentence};
@@ -52,8 +52,9 @@ async fn route(site: &Site, request: Request) -> Response {
         return (StatusCode::PAYLOAD_TOO_LARGE, why).into_response();
     };
     let form = Fields::parse(&body);
-    let cookie = SignInCookie::read(site, &host, &head);
+    let cookie = SignInCookie::read(site, &host, &head, &form);
     let authorization = head.headers.get(AUTHORIZATION).cloned();
+    let needs_script = authorization.is_none() && cookie.lacks_page_secret();
     let api = Api {
         node: site.node.clone(),
         origin,
@@ -70,9 +71,12 @@ async fn route(site: &Site, request: Request) -> Response {
         ("GET", "/sign-in") => sign_in::form(StatusCode::OK, "/", "", None),
         ("POST", "/sign-in") => begin_sign_in(api, &cookie, &form).await,
         ("POST", "/sign-out") => cookie.replace(None, "/"),
-        ("GET" | "HEAD", _) | ("POST", "/action") => {
+        ("GET", _) if needs_script => sign_in::loader(),
+        // The script asks for a download with a form, which can carry the page secret.
+        ("GET" | "HEAD", _) | ("POST", "/action" | "/invoices.csv" | "/movements.csv") => {
             let shown = show(site, api, &head, url, &form).await;
-            let unsent = (head.method == Method::POST).then_some(&form);
+            let is_action = head.method == Method::POST && head.uri.path() == "/action";
+            let unsent = is_action.then_some(&form);
             shown.unwrap_or_else(|status| refuse(&status, &cookie, url, unsent))
         }
         _ => StatusCode::METHOD_NOT_ALLOWED.into_response(),
@@ -142,14 +146,13 @@ async fn begin_sign_in(mut api: Api, cookie: &SignInCookie<'_>, form: &Fields) -
         .filter(|next| is_own_url(next))
         .unwrap_or("/");
     let unsent = sign_in::has_unsent(form).then_some(form);
-    let refused = || {
-        sign_in::form(
-            StatusCode::UNAUTHORIZED,
-            next,
-            "This node does not know that token.",
-            unsent,
-        )
-    };
+    let again = |why| sign_in::form(StatusCode::UNAUTHORIZED, next, why, unsent);
+    let refused = || again("This node does not know that token.");
+    if cookie.page_secret.is_none() {
+        return again(
+            "The sign-in needs JavaScript, and a browser that lets this site store data.",
+        );
+    }
     let Ok(mut bearer) = HeaderValue::try_from(format!("Bearer {}", form.get("token").trim()))
     else {
         return refused();
@@ -183,26 +186,51 @@ struct SignInCookie<'a> {
     /// Contains the port, so that nodes on one machine do not replace each other's cookie.
     name: String,
     id: Option<u128>,
+    /// The cookie counts only together with it.
+    page_secret: Option<u128>,
+    /// The page's script has made the request, whether it has a secret or not.
+    is_from_script: bool,
 }
 
 impl<'a> SignInCookie<'a> {
-    fn read(site: &'a Site, host: &Authority, head: &Parts) -> SignInCookie<'a> {
+    fn read(site: &'a Site, host: &Authority, head: &Parts, form: &Fields) -> SignInCookie<'a> {
         let prefix = if site.options.tls { "__Host-" } else { "" };
         let name = format!("{prefix}billingd-{}", host.port_u16().unwrap_or(0));
         let id = cookie(&head.headers, &name).and_then(|id| u128::from_str_radix(id, 16).ok());
-        SignInCookie { site, name, id }
+        let header = guard::header(&head.headers, PAGE_SECRET);
+        let page_secret = header.unwrap_or_else(|| form.get(PAGE_SECRET));
+        SignInCookie {
+            site,
+            name,
+            id,
+            page_secret: u128::from_str_radix(page_secret, 16).ok(),
+            is_from_script: header.is_some(),
+        }
+    }
+
+    fn key(&self) -> Option<SignInKey> {
+        Some(SignInKey {
+            cookie: self.id?,
+            page_secret: self.page_secret?,
+        })
+    }
+
+    /// Whether the request has only the cookie of a sign-in, as when a viewer follows a link.
+    fn lacks_page_secret(&self) -> bool {
+        let is_known = |id| self.site.sign_ins.lock().has_cookie(id);
+        !self.is_from_script && self.id.is_some_and(is_known)
     }
 
     fn authorization(&self) -> Option<HeaderValue> {
         self.site
             .sign_ins
             .lock()
-            .authorization(self.id?, self.site.env.clock.boottime())
+            .authorization(self.key()?, self.site.env.clock.boottime())
     }
 
     fn end(&self) {
-        if let Some(id) = self.id {
-            self.site.sign_ins.lock().end(id);
+        if let Some(key) = self.key() {
+            self.site.sign_ins.lock().end(key);
         }
     }
 
@@ -215,12 +243,16 @@ impl<'a> SignInCookie<'a> {
             sign_ins,
             ..
         } = self.site;
-        let (id, age_s) = authorization.map_or((0, 0), |authorization| {
-            let id = u128::from_le_bytes(env.random.id());
+        let proof = authorization.zip(self.page_secret);
+        let (id, age_s) = proof.map_or((0, 0), |(authorization, page_secret)| {
+            let key = SignInKey {
+                cookie: u128::from_le_bytes(env.random.id()),
+                page_secret,
+            };
             sign_ins
                 .lock()
-                .begin(id, authorization, env.clock.boottime());
-            (id, SIGN_IN_TIME.as_secs())
+                .begin(key, authorization, env.clock.boottime());
+            (key.cookie, SIGN_IN_TIME.as_secs())
         });
         let name = &self.name;
         let secure = if options.tls { "; Secure" } else { "" };

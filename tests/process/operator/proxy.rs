@@ -268,14 +268,19 @@ fn refuses_other_identities(proxy: &Proxy<'_>, cluster: &Cluster, token: &str) -
     // The name of a sign-in cookie has the port that the browser has asked for.
     let host = proxy.origin.replace("https://", "Host: ");
     let node = format!("https://{}", cluster.http_address(1));
-    let field = format!("token={token}");
+    let field = format!("token={token}&page-secret=5ec2e7");
     let flags = ["--header", &host, "--header", SAME_ORIGIN, "--data", &field];
     let signed_in = curl(proxy.site, &format!("{node}/sign-in"), &flags)?;
     let cookie = format!("Cookie: {}", between(&signed_in, "set-cookie: ", ';')?);
-    let directly = curl(proxy.site, &node, &["--header", &host, "--header", &cookie])?;
+    let sign_in = ["--header", &cookie, "--header", "Page-Secret: 5ec2e7"];
+    let directly = curl(
+        proxy.site,
+        &node,
+        &[&sign_in[..], &["--header", &host]].concat(),
+    )?;
     expect(&directly, 200, "<bdi>olga</bdi>")?;
     for _ in 0..NODES {
-        let response = proxy.send_as("di", "/", &["--header", &cookie])?;
+        let response = proxy.send_as("di", "/", &sign_in)?;
         expect(&response, 200, "<bdi>di</bdi>")?;
     }
     Ok(())

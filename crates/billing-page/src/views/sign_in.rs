@@ -1,10 +1,11 @@
-//! The form that asks for a token.
+//! The form that asks for a token, and the page for a request that has only a sign-in's cookie.
 
 use axum::response::Response;
 use http::{HeaderValue, StatusCode, header::WWW_AUTHENTICATE};
-use maud::html;
+use maud::{Html, html};
 
 use super::layout;
+use crate::sign_ins::PAGE_SECRET;
 use crate::visit::Fields;
 use crate::words::sentence;
 
@@ -30,7 +31,7 @@ pub fn form(code: StatusCode, next: &str, problem: &str, unsent: Option<&Fields>
                 }
                 input type="hidden" name=(PREVIEW) value="1";
                 @for (name, value) in fields.iter() {
-                    @if !matches!(name, "next" | "token" | PREVIEW) {
+                    @if !matches!(name, "next" | "token" | PREVIEW | PAGE_SECRET) {
                         input type="hidden" name=(name) value=(value);
                     }
                 }
@@ -49,7 +50,21 @@ pub fn form(code: StatusCode, next: &str, problem: &str, unsent: Option<&Fields>
             div.buttons { button.primary { "Sign in" } }
         }
     };
-    let mut response = layout::page(None, code, "Sign in", main);
+    challenge(code, "Sign in", main)
+}
+
+/// Renders a page without data. assets/page.js asks for its URL again with the page secret, and
+/// shows the answer in its place.
+pub fn loader() -> Response {
+    let main = html! {
+        p #loader role="status" {}
+        noscript { p { "A sign-in needs JavaScript." } }
+    };
+    challenge(StatusCode::UNAUTHORIZED, "Loading", main)
+}
+
+fn challenge(code: StatusCode, title: &str, main: Html) -> Response {
+    let mut response = layout::page(None, code, title, main);
     response
         .headers_mut()
         .insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));

@@ -103,12 +103,19 @@ async fn roles_and_owners_count_as_over_grpc_and_the_cookie_does_not() -> Result
     }
 
     let sign_in = Request::new("POST /sign-in").header("Origin", &format!("http://{node}"));
-    let signed_in = sign_in.form(&format!("token={ana}")).send(node).await?;
+    let form = format!("token={ana}&page-secret=5ec2e7");
+    let signed_in = sign_in.form(&form).send(node).await?;
     let cookie = signed_in.header("set-cookie").context("no cookie")?;
     let (cookie, _) = cookie.split_once(';').context("no attributes")?;
     let page = Request::new("GET /").header("Cookie", cookie);
-    page.send(node).await?.ok()?;
-    let release = request("release", &lease).header("Cookie", cookie);
+    assert_eq!(page.send(node).await?.status, 401);
+    page.header("Page-Secret", "5ec2e7")
+        .send(node)
+        .await?
+        .ok()?;
+    let release = request("release", &lease)
+        .header("Cookie", cookie)
+        .header("Page-Secret", "5ec2e7");
     problem(&release.send(node).await?, 401, "unauthorized")?;
 
     let found = send(&reader, "get", &read).await?.ok()?.json()?;

@@ -1,10 +1,12 @@
 // The page of a node with TLS and tokens.
 
 const assert = require("node:assert/strict");
+const { once } = require("node:events");
 const fs = require("node:fs");
+const https = require("node:https");
 const { test } = require("node:test");
 const {
-  open, billingctl, sees, follow, fill, press, confirm, checkAccessible,
+  open, billingctl, sees, follow, fill, press, confirm, checkAccessible, loaded, visit, search,
 } = require("./browser.js");
 
 const origin = `https://${process.env.PAGE_ADDRESS}`;
@@ -25,12 +27,22 @@ billingctl("invoice submit one.csv");
 
 // Moves to the element with Tab, types the text and presses Enter.
 async function enter(page, target, text = "") {
+  await target.waitFor();
+  await loaded(page);
   for (let tabs = 0; !(await target.evaluate((it) => it === document.activeElement)); tabs++) {
     assert(tabs < 30, `Tab does not reach ${target}`);
     await page.keyboard.press("Tab");
   }
   if (text) await page.keyboard.insertText(text);
   await page.keyboard.press("Enter");
+}
+
+const secretOf = (page) => page.evaluate(() => localStorage.getItem("page-secret"));
+
+// Posts a form as the page would.
+async function post(page, path, fields) {
+  const form = { ...fields, "page-secret": await secretOf(page) };
+  return page.request.post(path, { headers: { origin }, form, maxRedirects: 0 });
 }
 
 test("a certificate signs in by itself", async (t) => {
@@ -67,21 +79,80 @@ test("an operator acts by keyboard alone, and the audit log names her", async (t
   await enter(page, page.getByRole("button", { name: "Sign out" }));
   await sees(page, "Token");
   await page.context().addCookies([cookie]);
-  assert.equal((await page.reload()).status(), 401);
+  const headers = { "page-secret": await secretOf(page) };
+  assert.equal((await page.request.get("/", { headers })).status(), 401);
+});
+
+test("the cookie that another port of the host gets reads and changes nothing", async (t) => {
+  const page = await open(t, "/invoices", tls);
+  const urls = [];
+  page.on("request", (request) => urls.push(request.url()));
+  await enter(page, page.getByLabel("Token"), ana);
+  await sees(page, "ana operator");
+  const secret = await secretOf(page);
+
+  const files = { cert: fs.readFileSync("tls/node-1.crt"), key: fs.readFileSync("tls/node-1.key") };
+  const neighbour = https.createServer(files, (_, response) => response.end("hello"));
+  await once(neighbour.listen(0, "127.0.0.1"), "listening");
+  t.after(() => neighbour.close().closeAllConnections());
+  const visited = once(neighbour, "request");
+  await page.goto(`https://127.0.0.1:${neighbour.address().port}/`);
+  const [{ headers: received }] = await visited;
+  assert.match(received.cookie, /__Host-billingd-/);
+  assert(!JSON.stringify(received).includes(secret));
+  assert.equal(await secretOf(page), null);
+
+  const { request } = await open(t, "/", tls);
+  const reads = ["/", "/invoices", "/invoice?id=inv-1", "/search?q=inv-1", "/movements", "/cluster"];
+  const downloads = ["/invoices.csv", "/movements.csv"];
+  for (const guess of [{}, { "page-secret": "" }, { "page-secret": "0" }]) {
+    const headers = { cookie: received.cookie, origin, ...guess };
+    const form = { reason: "x", ...guess };
+    const responses = await Promise.all([
+      ...[...reads, ...downloads, "/action?do=pause"].map((path) => request.get(path, { headers })),
+      ...[...downloads, "/action?do=pause"].map((path) => request.post(path, { headers, form })),
+      request.head("/", { headers }),
+    ]);
+    for (const response of responses) {
+      assert.equal(response.status(), 401, response.url());
+      assert.doesNotMatch(await response.text(), /cus-1|12\.50|Ledger|ana operator/);
+    }
+    await request.post("/sign-out", { headers, form });
+  }
+
+  // The sign-in still holds, for links, searches and downloads.
+  await visit(page, "/");
+  await sees(page, "ana operator");
+  assert.equal(await page.getByText("All charges are paused").count(), 0);
+  await search(page, "inv-1");
+  await page.waitForURL(/invoice\?id=inv-1/);
+  await follow(page, "Invoices");
+  for (const begin of [
+    () => page.getByRole("link", { name: "Download CSV" }).click(),
+    () => page.goto("/invoices.csv", { waitUntil: "commit" }),
+  ]) {
+    const [download] = await Promise.all([page.waitForEvent("download"), begin()]);
+    assert.equal(download.suggestedFilename(), "invoices.csv");
+    assert.match(fs.readFileSync(await download.path(), "utf8"), /\ninv-1,/);
+  }
+  // A link from another site arrives without the cookie.
+  await page.goto(`data:text/html,<a href="${origin}/invoice?id=inv-1">Open</a>`);
+  await page.getByRole("link").click();
+  await sees(page, "ana operator");
+  assert(urls.every((url) => !url.includes(secret)));
 });
 
 test("a reader cannot act, and a revoked token ends the sign-in", async (t) => {
   const page = await open(t, "/", tls);
-  const post = (path, form) =>
-    page.request.post(path, { headers: { origin }, form, maxRedirects: 0 });
-  const signedIn = await post("/sign-in", { token: ben, next: "//other.example" });
+  await page.evaluate(() => localStorage.setItem("page-secret", "5ec2e7"));
+  const signedIn = await post(page, "/sign-in", { token: ben, next: "//other.example" });
   assert.equal(signedIn.headers().location, "/");
   for (const path of ["/invoice?id=inv-1", "/"]) {
     await page.goto(path);
     await sees(page, "ben read only");
     assert.equal(await page.locator("a[href^='/action']").count(), 0);
   }
-  assert.equal((await post("/action?do=pause", { reason: "x" })).status(), 403);
+  assert.equal((await post(page, "/action?do=pause", { reason: "x" })).status(), 403);
   // The node samples the counts by itself, although roles are on and the cluster is idle.
   await sees(page, "1 of 1 invoices processed");
   billingctl("token revoke --hashes tokens --name ben");
@@ -112,7 +183,7 @@ test("a clerk records and undoes a transfer, and has none of an operator's butto
   assert.match(history, /dee \(127\.0\.0\.1\).*transfer 4712[^]*dee \(127\.0\.0\.1\).*wrong invoice/);
 
   const actions = async (viewer, path) => {
-    await viewer.goto(path);
+    await visit(viewer, path);
     const links = viewer.locator("a[href^='/action']");
     return links.evaluateAll((all) => all.map((link) => new URL(link.href).searchParams.get("do")));
   };
@@ -121,7 +192,7 @@ test("a clerk records and undoes a transfer, and has none of an operator's butto
     assert(all.includes(hidden), `${path} has ${all}`);
     assert.deepEqual(await actions(page, path), all.filter((name) => name !== hidden));
     const url = `/action?do=${hidden}&${path.split("?")[1] ?? ""}`;
-    const posted = await page.request.post(url, { headers: { origin }, form: { reason: "x" } });
+    const posted = await post(page, url, { reason: "x" });
     assert.equal(posted.status(), 403);
   };
   await checkHidden("/", "pause");

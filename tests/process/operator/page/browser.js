@@ -14,6 +14,17 @@ after(async () => {
   assert.deepEqual(errors, []);
 });
 
+// With a sign-in, the page's script fetches the content after the page has loaded.
+async function loaded(page) {
+  await page.waitForLoadState();
+  await page.locator("#loader").waitFor({ state: "detached" });
+}
+
+async function visit(page, path) {
+  await page.goto(path);
+  await loaded(page);
+}
+
 // Opens a page with cookies of its own, for the time of the test `t`.
 async function open(t, path, options = {}) {
   const baseURL = `http://${process.env.PAGE_ADDRESS}`;
@@ -37,13 +48,14 @@ const get = (id) => JSON.parse(billingctl("invoice get -o json", id));
 // A click returns before the new page is read to its end.
 async function follow(page, name) {
   await page.getByRole("link", { name, exact: true }).click();
-  await page.waitForLoadState();
+  await loaded(page);
 }
 
 const showMore = (page) => page.getByText("More actions", { exact: true }).click();
 
 // Follows a button of an invoice's page, which may be folded under "More actions".
 async function choose(page, name) {
+  await loaded(page);
   const folded = page.locator("#more:not([open])").getByText(name, { exact: true });
   if (await folded.count()) await showMore(page);
   await follow(page, name);
@@ -84,6 +96,7 @@ async function poster(page) {
 
 async function press(page, name) {
   await Promise.all([page.waitForEvent("load"), page.getByRole("button", { name }).click()]);
+  await loaded(page);
 }
 
 // The rows of the form's table, such as `Paid 170.00 150.00`.
@@ -104,7 +117,7 @@ async function search(page, text) {
 }
 
 async function checkAccessible(page) {
-  await page.waitForLoadState(); // For the style sheet.
+  await loaded(page); // Also for the style sheet.
   await page.evaluate(axe.source);
   for (const [colorScheme, width] of [["light", 1280], ["dark", 360]]) {
     await page.emulateMedia({ colorScheme });
@@ -121,5 +134,5 @@ async function checkAccessible(page) {
 
 module.exports = {
   open, billingctl, sees, follow, ids, get, fill, withLeader, poster, press, preview, confirm,
-  search, showMore, choose, readPages, checkAccessible,
+  search, showMore, choose, readPages, checkAccessible, loaded, visit,
 };

@@ -4,7 +4,7 @@ const assert = require("node:assert/strict");
 const fs = require("node:fs");
 const { test } = require("node:test");
 const {
-  open, sees, choose, get, fill, poster, press, preview, confirm, search, checkAccessible,
+  open, sees, choose, get, fill, poster, press, preview, confirm, search, checkAccessible, visit,
 } = require("./browser");
 
 process.env.BILLINGCTL_TOKEN_FILE = "dee.token";
@@ -35,7 +35,7 @@ test("a clerk records a return once, finds its payment again, and reverses it", 
   const event = page.locator("li", { hasText: "A bank took back 80.00 EUR" });
   assert.match(await event.innerText(), /\(<b>dp_1<\/b>\)[^]*dee/);
 
-  await page.goto("/");
+  await visit(page, "/");
   await search(page, "pay_0");
   await page.waitForURL(/invoice\?id=inv-0/);
   await choose(page, "It is reversed");
