@@ -121,6 +121,7 @@ const DEPENDENCIES: [(&str, &[&str]); 27] = [
             "billing-client",
             "billing-types",
             "billing-env",
+            "billing-explain",
             "billing-proto",
         ],
     ),

@@ -14,6 +14,7 @@ use crate::audience::Audience;
 use crate::decline::{self, Remedy};
 use crate::facts::InvoiceFacts;
 use crate::own_charge;
+use crate::prose;
 use crate::schedule::next_charge_sentence;
 use crate::text::{flag, id_argument, money, quoted};
 
@@ -372,6 +373,16 @@ impl InvoiceFacts {
         }
     }
 
+    /// Returns all payments about which a worker asks: those of [`InvoiceFacts::unnamed_payments`],
+    /// or one that names the invoice and may not count. A retry says that they do not pay it.
+    pub fn payments_in_question(&self) -> Vec<&str> {
+        if self.unpaid_cause() == UnpaidCause::Held {
+            prose::payments_in_question(&self.reason)
+        } else {
+            Vec::new()
+        }
+    }
+
     /// Returns why the last lease holder has left the invoice unpaid. `Unspecified`: not known.
     pub fn unpaid_cause(&self) -> UnpaidCause {
         let collection = self.message().collection.as_ref();
@@ -537,6 +548,17 @@ fn clerk_step(state: &InvoiceFacts, reason: PersonReason) -> Option<&'static str
              record it as a transfer with its id as the reference. Only if it is for something \
              else, or is deducted already, retry."
         }
+        PersonReason::Held
+            if !state.payments_in_question().is_empty() && state.source.is_some() =>
+        {
+            "Look the named payment up at your provider. If it counts for this invoice, see that \
+             your application has it under its id. Then retry."
+        }
+        PersonReason::Held if !state.payments_in_question().is_empty() => {
+            "Look the named payment up at your provider. If it counts for this invoice, record it \
+             as a transfer with its amount, and with its id as the reference. Then retry if money \
+             is still owed."
+        }
         PersonReason::Held if state.api_status() == InvoiceStatus::Failed => {
             "Have the problem solved that the invoice names. Then retry."
         }
@@ -585,6 +607,22 @@ fn unnamed_payment_step(state: &InvoiceFacts, charge_again: &str) -> String {
         "look {} up at the provider; if such a payment pays what is still open: \
          {record}; only if it is for something else, or is deducted already: {charge_again}",
         payments.join(", ")
+    )
+}
+
+/// Returns both answers to the question about a payment that names the invoice and may not count.
+fn doubtful_payment_step(state: &InvoiceFacts, charge_again: &str) -> String {
+    let payment = state.payments_in_question().concat();
+    let record = if state.source.is_some() {
+        "see that your application has it, with its id as the reference".to_owned()
+    } else {
+        let id = quoted(state.invoice_id());
+        let reference = quoted(&payment);
+        format!("billingctl invoice paid {id} --reference {reference} --amount AMOUNT")
+    };
+    format!(
+        "look {payment} up at the provider; if it was paid for this invoice, and any refund of it \
+         was a gift: {record}; then, if money is still owed: {charge_again}"
     )
 }
 
@@ -710,6 +748,9 @@ fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
         }
         PersonReason::Held if !state.unnamed_payments().is_empty() => {
             unnamed_payment_step(state, &charge_again)
+        }
+        PersonReason::Held if !state.payments_in_question().is_empty() => {
+            doubtful_payment_step(state, &charge_again)
         }
         PersonReason::Held if state.api_status() == InvoiceStatus::Failed => {
             format!("solve the problem that the invoice's reason names, then: {retry}")

@@ -381,7 +381,7 @@ impl Action {
         let names_method = attempt.is_none() && state.named_method().is_some();
         // The retry that answers a question must be offered after any decline.
         let remedy = decline::remedy(state)
-            .filter(|_| attempt.is_none() && state.unnamed_payments().is_empty());
+            .filter(|_| attempt.is_none() && state.payments_in_question().is_empty());
         let is_next = next_actions(state).contains(&self);
         let has_choice = !self.entries_to_pick(state).is_empty();
         match self {
@@ -513,10 +513,10 @@ pub fn next_actions(state: &InvoiceFacts) -> Vec<Action> {
             _ if !state.failed_refunds().is_empty() => {
                 vec![Action::CheckFailedRefunds]
             }
-            _ if !state.unnamed_payments().is_empty() && state.source.is_some() => {
+            _ if !state.payments_in_question().is_empty() && state.source.is_some() => {
                 vec![Action::Retry]
             }
-            _ if !state.unnamed_payments().is_empty() => vec![Action::Transfer, Action::Retry],
+            _ if !state.payments_in_question().is_empty() => vec![Action::Transfer, Action::Retry],
             Some(Remedy::Retry) if state.deferral().is_none() => {
                 vec![Action::Retry, Action::RetryWithDefault]
             }

@@ -142,7 +142,7 @@ fn is_futile(action: Action, state: &InvoiceFacts) -> bool {
     // The provider, or the customer in a payment form, has yet to decide the outcome.
     let is_waiting = state.api_status() == InvoiceStatus::Waiting;
     match action {
-        Action::Retry if !state.unnamed_payments().is_empty() => false,
+        Action::Retry if !state.payments_in_question().is_empty() => false,
         // The bank asks for 3-D Secure again, and only the customer can complete it.
         Action::Retry if decline::remedy(state) == Some(Remedy::PayNow) => true,
         _ if action.is_retry() && (state.awaits_total() || state.deferral().is_some()) => true,

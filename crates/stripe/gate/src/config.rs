@@ -52,7 +52,8 @@ pub struct LookSettings {
     /// Skips the charges that have no PaymentIntent.
     pub skip_charges_api: bool,
     /// Also reads the account's newest payments, unless `skip_search` is set. Only they show a
-    /// guest's payment that lists several invoices. `billing-worker` sets it.
+    /// guest's payment that lists several invoices, or that is too new for the search.
+    /// `billing-worker` sets it.
     pub read_newest_payments: bool,
 }
 

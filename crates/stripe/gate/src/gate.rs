@@ -11,7 +11,8 @@
 //!   them. `invoice_matching.rs` decides which invoice such a payment is for, `instalments.rs`
 //!   whether it may be the same money under another id, and `payer_match.rs` who has made it.
 //! - `guards.rs` runs the last checks: `found_payments.rs`, `ceiling.rs` and `lost_disputes.rs`.
-//! - `unnamed_payments.rs` asks about a payment of the amount due that names no invoice.
+//! - `unnamed_payments.rs` asks about a payment of the amount due that names no invoice, and
+//!   `doubtful_payments.rs` about one that names the invoice and may not count.
 //! - `blocked_methods.rs` stops a payment method that one of those payments has condemned.
 //! - `exchange.rs` sends every request.
 //! - `settle.rs` reports the outcome to the ledger, and `unpaid.rs` the cause if it is no payment.
@@ -36,6 +37,7 @@ mod ceiling;
 mod charge_objects;
 mod closing;
 mod customer;
+mod doubtful_payments;
 mod earlier;
 mod entries;
 pub(crate) mod events;
@@ -366,8 +368,7 @@ impl Gate {
         &self.metrics
     }
 
-    /// Returns how many searches the provider has refused. After such a refusal the gate lists the
-    /// account's payments instead.
+    /// Returns how many searches the provider has refused. Each has made a charge wait.
     pub fn searches_refused(&self) -> u64 {
         self.searches_refused.get()
     }

@@ -30,8 +30,8 @@ pub(crate) enum ObstacleKind {
     OtherPaymentUnrecorded,
     /// A payment under another id may have paid the invoice: its whole invoice, or an instalment.
     PaymentUnassigned,
-    /// The customer has paid the amount due, and the payment names no invoice.
-    PaymentUnnamed,
+    /// A payment may have paid the invoice, and a retry answers that it has not.
+    PaymentInQuestion,
     /// The charge would bring more money than the debt's total, or that total is in question.
     AboveTotal,
     /// A lost dispute has given money back, or exceeds its payment.
@@ -66,7 +66,7 @@ impl ObstacleKind {
             Self::NotCreated => Self::NotPrepared.code(),
             Self::Unanswered => Self::KeyUsed.code(),
             Self::PaymentUnassigned => "payment_unassigned",
-            Self::PaymentUnnamed => unnamed::CODE,
+            Self::PaymentInQuestion => unnamed::CODE,
             Self::DisputeUnclear => "dispute_unclear",
             Self::AmountChanged => "amount_changed",
             Self::AwaitsCustomer => "awaits_customer",
@@ -83,7 +83,7 @@ impl ObstacleKind {
             Self::OtherPaymentRunning => UnpaidCause::OtherPaymentRunning,
             Self::OtherPaymentUnrecorded
             | Self::PaymentUnassigned
-            | Self::PaymentUnnamed
+            | Self::PaymentInQuestion
             | Self::AboveTotal
             | Self::DisputeUnclear => UnpaidCause::Held,
             Self::MethodBlocked => UnpaidCause::MethodBlocked,

@@ -101,7 +101,7 @@ impl PayersFile {
 /// retry must not answer that worker's question in place of an operator.
 async fn end_wait(client: &Client, id: &str) -> Result<(), Failure> {
     let invoice = InvoiceFacts::from(client.get_balance(id, false).await?);
-    if invoice.unnamed_payments().is_empty() {
+    if invoice.payments_in_question().is_empty() {
         client
             .retry_waiting_invoice(id, "the payers changed")
             .await?;

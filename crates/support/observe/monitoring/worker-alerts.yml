@@ -56,7 +56,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot search for the payments of guests."
           description: >-
-            Stripe refuses its search, so it lists the account's newest 10,000 payments instead.
+            Stripe refuses its search, so its charges wait.
             Its log says why. If no guest pays your invoices, pass --skip-search.
           runbook_url: file:///usr/share/doc/billingd/docs/stripe/reference/alerts.md#billingdsearchrefused
 

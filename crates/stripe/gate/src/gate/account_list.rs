@@ -1,6 +1,6 @@
-//! Reads the list of all payments of the provider account, to make up for a search that lags, is
-//! refused, or misses an id within a list. Remembers only the time and the invoice of other
-//! programs' payments, and changes nothing. A direct charge is one without a PaymentIntent.
+//! Reads the list of all payments of the provider account, to make up for a search that lags, or
+//! misses an id within a list. Remembers only the time and the invoice of other programs' payments,
+//! and changes nothing. A direct charge is one without a PaymentIntent.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +12,6 @@ use parking_lot::Mutex;
 use super::Gate;
 use super::lists::{LOOK_BACK_S, NotListed, PaymentKind, first_page};
 use crate::id_list::listed_ids;
-use crate::instalment_id::whole_invoice;
 use crate::provider::{Payment, PaymentsQuery};
 
 /// The search may still miss a charge of this age. Stripe's search usually lags by under a minute,
@@ -25,9 +24,7 @@ const READING_AGE_MAX: Duration = Duration::from_secs(8);
 /// The most pages that one charge reads on behalf of all charges. The next charge continues the
 /// reading.
 const PAGES_PER_CHARGE_MAX: usize = 4;
-/// The most pages of a reading that replaces a search. The reading misses older payments.
-const PAGES_FOR_SEARCH_MAX: usize = 100;
-/// How often a busy gate looks for new payments that list several invoices.
+/// How often a busy gate looks for new payments that the search may miss.
 const LISTS_READ_EVERY: Duration = Duration::from_secs(15);
 /// A charge waits for a new look if the last one began longer ago. The search lags about as much.
 const LISTS_AGE_MAX: Duration = Duration::from_secs(30);
@@ -46,9 +43,7 @@ pub(super) struct AccountLists {
     /// When the last complete reading of `new_direct` began, and the Unix second of its newest
     /// direct charge. This copy lets a charge go on while another one reads the list.
     seen_direct: Mutex<Option<(BootTime, u64)>>,
-    /// The lists that replace a search, one for each [`PaymentKind`].
-    for_search: [tokio::sync::Mutex<AccountList>; 2],
-    /// The payments that may list several invoices.
+    /// The payments that may list several invoices, or are too new for the search.
     with_lists: tokio::sync::Mutex<AccountList>,
     /// A copy of `with_lists` after its last reading, so that charges go on during the next one.
     seen_lists: Mutex<AccountList>,
@@ -112,43 +107,10 @@ impl Gate {
         })
     }
 
-    /// Finds the invoice's payments by listing all payments of the account. Replaces a search that
-    /// is refused or has too many results. The result may include payments of other invoices. It
-    /// may miss billingd's own payments, those older than `LOOK_BACK_S`, and those beyond
-    /// `PAGES_FOR_SEARCH_MAX` pages.
-    pub(super) async fn find_in_account(
-        &self,
-        kind: PaymentKind,
-        invoice: &InvoiceId,
-    ) -> Result<Vec<Payment>, NotListed> {
-        let asked_at = self.env.clock.boottime();
-        let mut list = self.account_lists.for_search[kind as usize].lock().await;
-        // Charges that have waited together share one reading.
-        while list.read_at.is_none_or(|at| at < asked_at) {
-            self.continue_reading(&mut list, kind, LOOK_BACK_S, PAGES_FOR_SEARCH_MAX)
-                .await?;
-            if let Some((unread, began_at)) = list.unfinished.take() {
-                tracing::warn!(
-                    after = unread.after,
-                    "the account has too many payments to list, so an invoice that a guest has paid before this one may be charged again"
-                );
-                list.read_at = Some(began_at);
-            }
-        }
-        let whole = whole_invoice(invoice.as_str());
-        let seconds: BTreeSet<_> = list
-            .named
-            .iter()
-            .filter(|(_, named)| named == invoice.as_str() || Some(named) == whole.as_ref())
-            .map(|(created, _)| *created)
-            .collect();
-        drop(list);
-        self.payments_created_in(kind, seconds).await
-    }
-
-    /// Finds the account's newest payments that list the invoice among other ids, as `a,b` does.
-    /// The search matches only whole values, and a guest's payment is in no customer's list.
-    pub(super) async fn find_in_lists(
+    /// Finds the account's newest payments that name the invoice, or list it among other ids as
+    /// `a,b` does. The search lags and matches only whole values, and a guest's payment is in no
+    /// customer's list.
+    pub(super) async fn find_among_newest(
         &self,
         invoice: &InvoiceId,
     ) -> Result<Vec<Payment>, NotListed> {
@@ -161,13 +123,15 @@ impl Gate {
             .lock()
             .named
             .iter()
-            .filter(|(_, text)| lists_it(text))
+            .filter(|(_, text)| text == invoice.as_str() || lists_it(text))
             .map(|(created, _)| *created)
             .collect();
         let mut found = self
             .payments_created_in(PaymentKind::Usual, seconds)
             .await?;
-        found.retain(|payment| !payment.by_billingd && lists_it(&payment.invoice));
+        found.retain(|payment| {
+            !payment.by_billingd && (payment.names(invoice) || lists_it(&payment.invoice))
+        });
         Ok(found)
     }
 
@@ -207,7 +171,9 @@ impl Gate {
                 );
                 list.read_at = Some(began_at);
             }
-            list.named.retain(|(_, text)| !listed_ids(text).is_empty());
+            list.named.retain(|(created, text)| {
+                self.age_s(*created) < SEARCH_LAG_S || !listed_ids(text).is_empty()
+            });
             *lists.seen_lists.lock() = list.clone();
         }
         Ok(())

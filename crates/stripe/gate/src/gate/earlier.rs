@@ -17,7 +17,9 @@ use billing_types::{Bill, Charged, FencingToken, Finality, Money, ObjectId, rule
 use futures::FutureExt;
 use futures::future::{join, try_join};
 
+use super::doubtful_payments::PaymentStanding;
 use super::entries::{FoundPayment, IgnoreReason, id_among};
+use super::guards::is_guarded;
 use super::invoice_matching::{PaymentTarget, payments_meant_for};
 use super::lists::{NotListed, PaymentKind};
 use super::payer_match::{PayerMatch, StatedPayer};
@@ -51,6 +53,8 @@ pub(super) enum Learned {
     Payment,
     /// Another customer has made the payment, so an operator must say whether it counts.
     Question,
+    /// The ledger has learned nothing, because a person must first answer this question.
+    Doubt(String),
 }
 
 impl Gate {
@@ -73,7 +77,10 @@ impl Gate {
         let (listed, elsewhere) =
             join(listed, self.find_payments_elsewhere(ledger, bill, customer)).await;
         let payments = merge_payments(ledger, or_unknown_customer(listed), elsewhere).await;
-        self.record_payments_meant_for(ledger, bill, Some(customer), payments.map_err(try_later)?)
+        let mut payments = payments.map_err(try_later)?;
+        // The next charge asks a person about an older one.
+        payments.retain(|payment| payment.created >= self.search_from(bill));
+        self.record_payments_meant_for(ledger, bill, Some(customer), payments)
             .await
     }
 
@@ -113,7 +120,12 @@ impl Gate {
             let ignored = self.record_as(ledger, FencingToken::NONE, &target, &found);
             match ignored.await? {
                 None => seen = PayerPayments::Recorded,
-                Some(IgnoreReason::Known | IgnoreReason::Struck | IgnoreReason::OtherDebt) => {}
+                Some(
+                    IgnoreReason::Known
+                    | IgnoreReason::Struck
+                    | IgnoreReason::OtherDebt
+                    | IgnoreReason::LeftToPerson,
+                ) => {}
                 Some(IgnoreReason::Pending) => running = Some(payment.id),
                 Some(ignored) => return Err(try_later(not_recorded(charged, ignored.why()))),
             }
@@ -148,6 +160,8 @@ impl Gate {
         match payment.state {
             PaymentState::Processing => true,
             PaymentState::AwaitsCustomer => self.is_recent(payment),
+            // The gate cannot cancel another program's payment, so its transfer may come at any time.
+            PaymentState::AwaitsTransfer if !payment.by_billingd => true,
             PaymentState::AwaitsTransfer => {
                 self.is_transfer_awaited(&payment.id, payment.created).await
             }
@@ -247,6 +261,7 @@ impl Gate {
         // A payment that has succeeded is recorded even if another one is still running.
         let mut new = None;
         let mut is_asked = false;
+        let mut doubt = None;
         let mut shown = Vec::new();
         for other in &others {
             if let PaymentState::Charged(charged) = &other.state {
@@ -254,6 +269,7 @@ impl Gate {
                     Learned::Nothing => {}
                     Learned::Payment => new = Some(charged.clone()),
                     Learned::Question => is_asked = true,
+                    Learned::Doubt(question) => doubt = Some(question),
                 }
             }
         }
@@ -305,6 +321,11 @@ impl Gate {
                 }
             }
         }
+        if let Some(question) = doubt
+            && is_guarded(job, &self.read_balance(job).await?)
+        {
+            return Err(Box::pin(self.ask_about_payment(job, question)).await);
+        }
         self.check_guards(job, ours, shown).await?;
         Box::pin(self.check_unnamed_payments(job, unnamed)).await
     }
@@ -349,7 +370,11 @@ impl Gate {
             return Ok(Learned::Nothing);
         }
         if !payer.is_in_doubt() {
-            shown.push(found.clone());
+            match Box::pin(self.standing_of(job, &recorded, &found)).await? {
+                PaymentStanding::Counts => shown.push(found.clone()),
+                PaymentStanding::InQuestion(question) => return Ok(Learned::Doubt(question)),
+                PaymentStanding::Dismissed => return Ok(Learned::Nothing),
+            }
         }
         if self.is_struck(job, &recorded, &found).await? {
             if self.counts_again(job, &recorded, &found).await? {
@@ -472,6 +497,7 @@ impl Gate {
                 Learned::Nothing => Ok(()),
                 Learned::Payment => self.check_still_due(job, Some(charged)).await,
                 Learned::Question => self.check_still_due(job, None).await,
+                Learned::Doubt(question) => Err(self.ask_about_payment(job, question).await),
             },
             Finding::Processing => Err(self.other_payment_processing(job, other)),
             Finding::NotHandled(obstacle, _) => Err(self.held_back(job, obstacle)),

@@ -12,6 +12,7 @@ use billing_types::{
 };
 
 use super::Gate;
+use super::doubtful_payments::is_left_to_person;
 use super::invoice_matching::{PaymentTarget, target_of};
 use super::payer_match::{PayerMatch, StatedPayer};
 use crate::port::{LedgerPort, ModeConflict, read_or_empty};
@@ -37,6 +38,8 @@ pub(super) enum IgnoreReason {
     OtherCustomer,
     /// The payment names another customer, and the invoice has got a finding instead of an entry.
     OtherDebt,
+    /// A gate has asked a person whether the payment counts.
+    LeftToPerson,
 }
 
 impl IgnoreReason {
@@ -49,6 +52,7 @@ impl IgnoreReason {
             IgnoreReason::Live => "the invoice is charged in live mode",
             IgnoreReason::Pending => "the payment has not succeeded yet",
             IgnoreReason::OtherDebt => "the payment names another customer",
+            IgnoreReason::LeftToPerson => "a person decides whether the payment counts",
             IgnoreReason::OtherCustomer => {
                 "another customer has made the payment, and the ledger lacks the invoice"
             }
@@ -276,6 +280,15 @@ impl Gate {
             self.report_other_debt(ledger, invoice, recorded, charge)
                 .await?;
             return Ok(Some(IgnoreReason::OtherDebt));
+        }
+        // A lease holder has just judged the payment itself.
+        if known.is_none()
+            && token == FencingToken::NONE
+            && is_left_to_person(ledger, invoice, recorded, charge).await?
+        {
+            let what = "a payment names this invoice, and counts only if a person records it";
+            Box::pin(self.report_finding(ledger, invoice, recorded, charge, what)).await?;
+            return Ok(Some(IgnoreReason::LeftToPerson));
         }
         let has_invoice = recorded.invoice.is_some();
         if known.is_none() && !has_invoice && matches!(target.payer, PayerMatch::OtherCustomer(_)) {

@@ -92,11 +92,15 @@ impl Gate {
             currency: Some(charge.currency),
         };
         if target.others.is_empty() {
-            let learned = self.record_other(job, &charged, shown).await?;
-            if matches!(learned, Learned::Payment) {
-                self.check_still_due(job, Some(charged)).await?;
-            }
-            return Ok(!matches!(learned, Learned::Nothing));
+            return match self.record_other(job, &charged, shown).await? {
+                Learned::Nothing => Ok(false),
+                Learned::Payment => self
+                    .check_still_due(job, Some(charged))
+                    .await
+                    .map(|()| true),
+                Learned::Question => Ok(true),
+                Learned::Doubt(question) => Err(self.ask_about_payment(job, question).await),
+            };
         }
         let found = self.with_returns(charge).await;
         let found = found.map_err(|error| unreadable(error.to_string()))?;

@@ -21,9 +21,6 @@ use crate::port::{LedgerPort, read_or_empty};
 use crate::provider::{CallContext, Payment, PaymentState, ProviderAnswer, RetryAdvice, SafeCall};
 use crate::recorded::debt;
 
-const SEARCH_REFUSED: &str = "the provider refuses the search, so the worker lists the account's \
-    payments to find those of guests. That is slower: let the key search, or pass --skip-search";
-
 impl Gate {
     /// Returns all ids by which a payment may name a present or former payer of the invoice: the
     /// ledger's, the provider's and the application's.
@@ -101,9 +98,13 @@ impl Gate {
         let requests = try_join3(
             self.search_and_list_direct(bill, customer),
             of_former_payers,
-            self.find_lists_with(ledger, bill),
+            self.find_newest_for(ledger, bill),
         );
-        let ((mut found, direct), (mut payer_ids, former), with_lists) = Box::pin(requests).await?;
+        let ((searched, direct), (mut payer_ids, former), newest) = Box::pin(requests).await?;
+        let (mut found, with_lists): (Vec<_>, _) = newest
+            .into_iter()
+            .partition(|payment| payment.names(&bill.invoice));
+        found.extend(searched);
         payer_ids.extend([bill.customer.to_string(), customer.to_owned()]);
         // A search ignores case, and may be for other invoices too.
         let whole = whole_invoice(bill.invoice.as_str());
@@ -116,21 +117,25 @@ impl Gate {
             is_question || payment.paid_by.is_among(&payer_ids)
         });
         found.extend(with_lists);
-        found.retain(|payment| payment.created >= self.search_from(bill));
+        // The caller asks a person about older money that names the bill, or waits for it.
+        found.retain(|payment| {
+            let may_pay = payment.moves_money() || payment.state == PaymentState::AwaitsTransfer;
+            payment.created >= self.search_from(bill) || (payment.names(&bill.invoice) && may_pay)
+        });
         Ok([direct, former, found].concat())
     }
 
-    /// Returns the account's newest payments that list the bill with another invoice of the ledger,
-    /// or that exceed it. Any other text may be another program's id, such as `shop|17`.
-    async fn find_lists_with(&self, ledger: &impl LedgerPort, bill: &Bill) -> ListedPayments {
+    /// Returns the account's newest payments that name the bill, list it with another invoice of the
+    /// ledger, or list and exceed it. Any other text may be another program's id, such as `shop|17`.
+    async fn find_newest_for(&self, ledger: &impl LedgerPort, bill: &Bill) -> ListedPayments {
         let settings = &self.search_settings;
         let mut found = Vec::new();
         if settings.read_newest_payments && !settings.skip_search {
-            for payment in self.find_in_lists(&bill.invoice).await? {
+            for payment in self.find_among_newest(&bill.invoice).await? {
                 let is_above_bill = matches!(&payment.state,
                     PaymentState::Charged(charge) if charge.amount > Some(bill.amount));
                 let known = KnownInvoices::read(ledger, &[&payment.invoice]).await?;
-                if is_above_bill || known.has_several() {
+                if payment.names(&bill.invoice) || is_above_bill || known.has_several() {
                     found.push(payment);
                 }
             }
@@ -171,36 +176,33 @@ impl Gate {
         Ok((found.concat(), direct))
     }
 
-    /// Searches for the payments of one invoice. Lists the account's payments instead if the
-    /// provider refuses the search, or if the results fill more than one page.
+    /// Searches for the payments of one invoice. Fails if the provider refuses the search, or if
+    /// the results fill more than one page, because any missing payment may have paid the invoice.
     async fn search_alone(&self, kind: PaymentKind, invoice: &InvoiceId) -> ListedPayments {
         let mut why = String::new();
         for size in PAGE_SIZES {
             let call = kind.search(slice::from_ref(invoice), size);
             let reply = self.send_without_lease(call, CallContext::NO_CHARGE).await;
             let refusal = match reply.map(|reply| reply.answer) {
-                // A payment on a later page may have paid the invoice.
                 Ok(ProviderAnswer::Payments(page)) if page.more_after.is_some() => {
-                    let listed = self.find_in_account(kind, invoice).await?;
-                    return Ok([listed, page.payments].concat());
+                    why = format!("more than {size} payments name the invoice");
+                    break;
                 }
                 Ok(ProviderAnswer::Payments(page)) => return Ok(page.payments),
-                Ok(ProviderAnswer::Refused(refusal)) => {
-                    refusal.message.map(|message| message.to_string())
-                }
-                // The key may lack only the right to search. If it is refused altogether, the
-                // listing fails too, which stops the charge.
-                Err(obstacle) if obstacle.key_refused() => Some(obstacle.why),
+                Ok(ProviderAnswer::Refused(refusal)) => refusal
+                    .message
+                    .map_or(refusal.code.to_string(), |message| message.to_string()),
+                // The key may lack only the right to search, so the worker does not pause.
+                Err(obstacle) if obstacle.key_refused() => obstacle.why,
                 Err(obstacle) => return Err(NotListed::Blocked(obstacle)),
                 Ok(other) => {
                     why = format!("{other:?}");
                     continue;
                 }
             };
-            if self.searches_refused.inc() == 0 {
-                tracing::warn!(why = refusal, "{SEARCH_REFUSED}");
-            }
-            return self.find_in_account(kind, invoice).await;
+            self.searches_refused.inc();
+            why = refusal;
+            break;
         }
         Err(NotListed::Unreadable(format!(
             "the search for other payments has failed, and --skip-search charges without it: {why}"
@@ -208,7 +210,7 @@ impl Gate {
     }
 
     /// Returns the Unix second from which the gate searches for payments of the bill.
-    fn search_from(&self, bill: &Bill) -> u64 {
+    pub(super) fn search_from(&self, bill: &Bill) -> u64 {
         (self.env.clock.wall_ms().min(bill.due_at.0) / 1_000).saturating_sub(LOOK_BACK_S)
     }
 

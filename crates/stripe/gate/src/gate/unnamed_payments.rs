@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use billing_explain::prose::payments_in_question;
 use billing_proto::v1;
 use billing_types::limits::RETRY_IN_MS_MAX;
 use billing_types::{AuditEvent, AuditRecord, Bill, Detail, unnamed};
@@ -22,9 +23,12 @@ use crate::transactions::{ChargeState, ReturnKind};
 /// The wait after the question. It is the longest that the ledger takes, because the ledger records
 /// an operator's retry only if that ends a wait.
 const ANSWER_AWAITED: Duration = Duration::from_millis(RETRY_IN_MS_MAX);
+/// A customer may pay this long before the due date, although the ledger lacks the invoice. A longer
+/// time would ask about last month's payment of every monthly invoice.
+const PAID_EARLY_S: u64 = 25 * 86_400;
 
 impl Gate {
-    /// Fails with a question for a person if one of the payments is newer than the invoice, and no
+    /// Fails with a question for a person if one of the payments is newer than `known_since_s`, and no
     /// operator has answered that question with a retry. Waits while such a payment is running.
     /// `payments` are the customer's payments of the bill's amount that name no invoice.
     ///
@@ -62,9 +66,18 @@ impl Gate {
         if open.is_empty() {
             return Ok(());
         }
-        let why = unnamed::question(&open);
-        let obstacle = Obstacle::new(ObstacleKind::PaymentUnnamed, why, ANSWER_AWAITED);
-        Err(self.hold_for_person(job, obstacle).await)
+        Err(self.ask_about_payment(job, unnamed::question(&open)).await)
+    }
+
+    /// Returns the finding that holds the invoice until a person records the payment that the
+    /// question names, or retries the invoice.
+    pub(super) async fn ask_about_payment(
+        &self,
+        job: &ChargeJob<'_, impl LedgerPort>,
+        question: String,
+    ) -> Finding {
+        let obstacle = Obstacle::new(ObstacleKind::PaymentInQuestion, question, ANSWER_AWAITED);
+        self.hold_for_person(job, obstacle).await
     }
 
     /// Reads the payment again, because the list may come from the cache. Returns whether the
@@ -105,27 +118,28 @@ impl Gate {
     }
 }
 
-/// Returns the Unix second from which the invoice is known to have existed: its first statement, or
-/// its due date if that is earlier. The ledger does not know when the merchant has issued it.
-fn known_since_s(bill: &Bill, history: &[AuditRecord]) -> u64 {
-    let stated = history
+/// Returns the Unix second from which the customer may have known the invoice: `PAID_EARLY_S` before
+/// its due date, or its first statement if that is earlier. The ledger does not know when the
+/// merchant has issued it.
+pub(super) fn known_since_s(bill: &Bill, history: &[AuditRecord]) -> u64 {
+    let before_due = (bill.due_at.0 / 1_000).saturating_sub(PAID_EARLY_S);
+    history
         .iter()
-        .find(|record| matches!(record.what, AuditEvent::Submitted { .. }));
-    let since = stated.map_or(bill.due_at, |record| record.wall.min(bill.due_at));
-    since.0 / 1_000
+        .find(|record| matches!(record.what, AuditEvent::Submitted { .. }))
+        .map_or(before_due, |stated| before_due.min(stated.wall.0 / 1_000))
 }
 
 /// Returns the payments whose question an operator has answered with a retry.
 ///
 /// Only a retry while the invoice shows the question counts. After another outcome or a change of
 /// status, a worker or the ledger may have caused the same record.
-fn answered_payments(history: &[AuditRecord]) -> BTreeSet<&str> {
+pub(super) fn answered_payments(history: &[AuditRecord]) -> BTreeSet<&str> {
     let mut answered = BTreeSet::new();
     let mut asked = Vec::new();
     for record in history {
         match &record.what {
             AuditEvent::NotCharged { code, reason, .. } if code.as_str() == unnamed::CODE => {
-                asked = unnamed::payments_in(reason.as_ref().map_or("", Detail::as_str));
+                asked = payments_in_question(reason.as_ref().map_or("", Detail::as_str));
             }
             AuditEvent::RetriedNow { .. } | AuditEvent::Requeued { .. } => {
                 answered.extend(asked.drain(..));

@@ -29,7 +29,8 @@ const PENDING_FACTOR_MAX: u32 = 6;
 /// For this long after a payment's creation, the customer may be at its 3-D Secure page. Later the
 /// gate cancels such a payment if it is billingd's, and otherwise no longer waits for it.
 pub(super) const CUSTOMER_PRESENT_S: u64 = 3_600;
-/// How long the gate waits for a bank transfer, from when the customer has chosen it.
+/// How long the gate waits for a bank transfer to a payment of billingd, from when the customer has
+/// chosen it.
 const TRANSFER_AWAITED_S: u64 = 7 * 86_400;
 /// How long an invoice waits for an operator to correct a refused customer or payment method. The
 /// default retries after a bank's decline take as long.

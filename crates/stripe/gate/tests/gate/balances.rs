@@ -150,10 +150,12 @@ async fn a_payment_for_another_customer_that_cannot_be_a_question_is_a_finding()
 }
 
 #[tokio::test]
-async fn a_refunded_payment_pays_the_invoice_until_an_operator_strikes_it() {
+async fn a_recorded_payment_pays_the_invoice_after_its_refund_until_an_operator_strikes_it() {
     let (world, customer, gate) = invoiced(false).await;
     let paid = pay(&world, &customer, 1500, "").await;
+    record(&world, &paid).await;
     refund(&world, &paid, 1500).await;
+    record(&world, &paid).await;
     assert_eq!(collect(&world, &gate).await, (Status::Paid, vec![1500]));
     assert_eq!(world.view("inv-1").balance.refunded, 1500);
 

@@ -1,6 +1,8 @@
 //! Payments that a finding of `reconcile` names, or whose text may mean the invoice. `inv-1` is for
 //! 1500.
 
+use std::time::Duration;
+
 use billing_gate::{Gate, LookSettings, Payer, Payers};
 use billing_types::finding::{ComparedSide, Finding, FindingKey, FindingSubject};
 use billing_types::{Command, Detail, InvoiceStatus as Status, Reference, WallTime};
@@ -78,13 +80,16 @@ async fn a_text_that_may_mean_the_invoice_asks_until_it_is_recorded_or_changed()
 }
 
 #[tokio::test]
-async fn the_newest_payments_show_a_guests_list() {
+async fn the_newest_payments_show_a_guests_payment_that_the_search_misses() {
     for (text, amount, status, charges) in [
+        ("inv-1", 1500, Status::Paid, 1),
         ("inv-2,inv-1", 3000, Status::Review, 1),
         ("inv-1,inv-3", 3000, Status::Review, 1),
         ("shop|inv-1", 100, Status::Paid, 2),
     ] {
-        let (world, customer, _) = invoiced(false).await;
+        let world = World::with(|settings| settings.search_lag = Duration::from_secs(600)).await;
+        let customer = world.customer("").await;
+        world.submit("inv-1");
         world.submit("inv-2");
         let mut config = world.config(VISA);
         config.payers = Payers::Everyone(Payer {

@@ -186,40 +186,28 @@ async fn at_the_rate_limit_a_direct_charge_is_found_if_it_is_new_old_or_behind_m
 }
 
 #[tokio::test]
-async fn a_search_with_a_further_page_hides_no_payment() {
+async fn a_search_with_a_further_page_makes_the_charge_wait() {
     let (world, gate) = shop(0, None).await;
     pay(&world, "payment_intents", "invoice_id=inv-1").await;
     let unpaid = "amount=1500&currency=eur&metadata[invoice_id]=inv-1";
     for _ in 0..100 {
         world.create("/v1/payment_intents", unpaid).await;
     }
-    world.check(&gate, "inv-1", "charged earlier: PAID").await;
+    world.check(&gate, "inv-1", "not handled").await;
+    world.assert_reason("inv-1", "more than 100 payments");
+    assert_eq!(world.total("charges"), 1);
 }
 
 #[tokio::test]
-async fn a_refused_search_hides_no_payment_of_a_guest() {
+async fn a_refused_search_makes_the_charge_wait_until_it_works() {
     let (world, gate) = shop(0, None).await;
     world.faults("refuse_search=403");
     pay(&world, "payment_intents", "order_id=inv-1").await;
-    let page = "amount=1500&currency=eur&metadata[invoice_id]=open-page";
-    let page = world.create("/v1/payment_intents", page).await;
-    world.clock.advance(Duration::from_hours(24));
-    for _ in 0..101 {
-        pay(&world, "payment_intents", "cus_ben").await;
-    }
+    world.check(&gate, "inv-1", "not handled").await;
+    world.assert_reason("inv-1", "--skip-search");
+    world.faults("");
     world.check(&gate, "inv-1", "charged earlier: PAID").await;
-    // These two are paid after the gate has read the account's lists.
-    let confirm = format!("/v1/payment_intents/{page}/confirm");
-    world.create(&confirm, "payment_method=pm_card_visa").await;
-    pay(&world, "charges", "invoice_id=direct").await;
-    for (invoice, outcome) in [
-        ("open-page", "charged earlier: PAID"),
-        ("direct", "charged earlier: PAID"),
-        ("unpaid", "charged: PAID"),
-    ] {
-        world.submit(invoice);
-        world.check(&gate, invoice, outcome).await;
-    }
+    assert_eq!(world.total("charges"), 1);
 }
 
 #[tokio::test]
@@ -249,11 +237,12 @@ async fn a_former_payer_who_pays_after_the_change_spares_the_new_one() {
 
 #[tokio::test]
 async fn a_refused_search_is_counted_and_a_failing_one_can_be_skipped() {
-    for (status, skip_search, outcome, refused) in [
-        (400, false, "charged: PAID", 2),
-        (403, false, "charged: PAID", 2),
-        (500, false, "not handled", 0),
-        (500, true, "charged: PAID", 0),
+    for (status, skip_search, outcome, is_counted) in [
+        (400, false, "not handled", true),
+        (403, false, "not handled", true),
+        (400, true, "charged: PAID", false),
+        (500, false, "not handled", false),
+        (500, true, "charged: PAID", false),
     ] {
         let (world, _) = shop(0, None).await;
         let proxy = Proxy::start(&world, Script::Reject("/search", status, json!({}))).await;
@@ -263,6 +252,6 @@ async fn a_refused_search_is_counted_and_a_failing_one_can_be_skipped() {
         settings.skip_search = skip_search;
         let gate = Gate::with_looks(world.env.clone(), config, settings).expect("a gate");
         world.check(&gate, "inv-1", outcome).await;
-        assert_eq!(gate.searches_refused(), refused);
+        assert_eq!(gate.searches_refused() > 0, is_counted);
     }
 }

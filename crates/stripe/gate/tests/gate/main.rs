@@ -10,6 +10,7 @@ mod chaos;
 mod charges;
 mod closing;
 mod doubt;
+mod doubtful;
 mod earlier;
 mod found_payments;
 mod jobs;

@@ -56,18 +56,16 @@ async fn a_transfer_has_a_week_from_its_choice_and_a_part_payment_has_no_end() {
 }
 
 #[tokio::test]
-async fn the_shops_transfer_page_holds_the_charge_back_for_a_week() {
-    for (part_paid, status) in [(false, InvoiceStatus::Paid), (true, InvoiceStatus::Pending)] {
-        let (world, customer, gate) = invoiced(false).await;
-        let form = format!("confirm=true&{TRANSFER}");
-        let object = world.shop_payment(&customer, &form).await;
-        if part_paid {
-            let bank = format!("/_config/transfer/{object}");
-            world.create(&bank, "amount=500").await;
-        }
+async fn the_shops_transfer_holds_the_charge_back_until_the_shop_cancels_it() {
+    let (world, customer, gate) = invoiced(false).await;
+    let form = format!("confirm=true&{TRANSFER}");
+    let object = world.shop_payment(&customer, &form).await;
+    for days in [0, 8, 400] {
+        world.clock.advance(days * DAY);
         world.check(&gate, "inv-1", "not handled").await;
-        world.clock.advance(7 * DAY);
-        world.run(&gate, "inv-1").await;
-        assert_eq!(world.status("inv-1"), status);
+        world.assert_charged("inv-1", InvoiceStatus::Pending, 0);
     }
+    let cancel = format!("/v1/payment_intents/{object}/cancel");
+    world.create(&cancel, "").await;
+    world.check_paid_once(&gate, "inv-1").await;
 }

@@ -111,12 +111,12 @@ async fn a_retry_for_another_reason_is_no_answer() {
 }
 
 #[tokio::test]
-async fn only_money_of_the_amount_due_that_is_newer_than_the_invoice_asks() {
+async fn only_money_of_the_amount_due_from_the_weeks_before_the_due_date_asks() {
     let world = World::new().await;
     let customer = world.customer("").await;
     let gate = world.gate_of_customer(&customer, VISA);
     pay_all(&world, &customer).await;
-    world.clock.advance(DAY);
+    world.clock.advance(26 * DAY);
     world.submit("inv-1");
     for form in [
         format!("amount=1499&currency=eur&{BY_CARD}"),
@@ -150,4 +150,14 @@ async fn the_gate_waits_for_a_running_debit_and_asks_once_it_has_succeeded() {
         .create(&format!("/_config/end_debit/{debit}"), "outcome=success")
         .await;
     check_asked(&world, &gate, &debit).await;
+}
+
+#[tokio::test]
+async fn a_payment_from_before_the_invoices_first_statement_asks() {
+    let world = World::new().await;
+    let customer = world.customer("").await;
+    let paid = pay_all(&world, &customer).await;
+    world.clock.advance(24 * DAY);
+    world.submit("inv-1");
+    check_asked(&world, &world.gate_of_customer(&customer, VISA), &paid).await;
 }

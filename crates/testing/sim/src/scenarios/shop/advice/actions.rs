@@ -160,6 +160,19 @@ impl InvoiceReview<'_, '_> {
         self.shop.ask(self.debt, request);
     }
 
+    /// Answers a worker's question about a payment that names the invoice. In this shop, such a
+    /// payment is always for the invoice, and its refund is never owed again.
+    pub(super) fn count_payment(&mut self, id: &str) -> Result<()> {
+        if self.shop.debts[self.debt].way == Way::Row {
+            self.shop.book(self.debt, id)?;
+        } else {
+            let payment = self.shop.payments.find(id).context("no such payment")?;
+            self.ask(Request::transfer(id.to_owned(), payment.amount));
+        }
+        self.ask(Request::Retry);
+        Ok(())
+    }
+
     /// The application repeats its charge call with the workers' next visit.
     fn call_when_answered(&mut self, debt: usize) {
         let debt = &mut self.shop.debts[debt];

@@ -116,6 +116,13 @@ impl OperatorSession {
             }
             is_new
         };
+        let facts = InvoiceFacts::from(in_ledger.clone());
+        if let Some(payment) = facts.payments_in_question().first()
+            && is_new(review.shop, format!("count {payment}"))
+        {
+            review.count_payment(payment)?;
+            return shop.read_books(customer);
+        }
         let must_wait = steps.contains(&&OperatorStep::Wait);
         let choice = review.choose(choices(&in_ledger.clone().into()))?;
         let choice = choice.filter(|choice| !must_wait || matches!(choice.action, Action::Wait(_)));
