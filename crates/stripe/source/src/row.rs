@@ -54,6 +54,9 @@ pub struct Row {
     /// The row exists, and its status says that it is neither owed, paid, failed nor archived. If it
     /// still has a payment, another row may have replaced it. [`Row::is_void`] is wider.
     pub is_voided: bool,
+    /// The row is not owed, and its status is no word for open, paid, failed or void. It may be
+    /// `overdue`, so the customer may still have the debt.
+    pub has_unclear_status: bool,
     /// The payments that the table lists, and those that a worker has booked in it. Only
     /// `Source::add_counted` fills this and the next six fields.
     pub counted: Vec<String>,
@@ -247,6 +250,7 @@ impl Row {
             reference: None,
             status: None,
             is_voided: false,
+            has_unclear_status: false,
             counted: Vec::new(),
             lines: Vec::new(),
             booked: Vec::new(),

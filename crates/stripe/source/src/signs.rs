@@ -2,6 +2,10 @@
 
 use crate::schema::Column;
 
+/// The statuses that say that an invoice is void.
+pub const VOID_WORDS: &str = "void voided cancel cancelled canceled deleted reversed credited \
+    replaced superseded reissued annulled storno storniert annule annulé annulée anulada anulado \
+    annullata annullato geannuleerd";
 /// Words around the stem of a name, as in `is_deleted` and `total_paid_amount_cents`.
 const EVENT_WORDS: &str =
     "is was has soft marked invoice datetime date timestamp time flag utc at on";
@@ -156,6 +160,11 @@ pub fn is_key(name: &str) -> bool {
 pub fn is_among(name: &str, words: &str) -> bool {
     let name = folded(name);
     words.split_whitespace().any(|word| folded(word) == name)
+}
+
+/// Whether this status of an unpaid row says that the customer owes nothing.
+pub fn says_nothing_is_owed(status: &str) -> bool {
+    is_among(status, VOID_WORDS) || is_among(status, "draft")
 }
 
 /// Whether the folded `name` is one of `stems`, with any of `affixes` before and after it.

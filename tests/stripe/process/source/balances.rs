@@ -150,7 +150,10 @@ impl Billing<'_> {
 #[tokio::test]
 #[ignore = "long"]
 async fn a_hidden_row_is_not_payable_unless_on_failed_has_hidden_it() -> Result<()> {
-    for state in ["state = ", "# state = "] {
+    for (state, statuses) in [
+        ("state = ", "Failed Pending"),
+        ("# state = ", "Failed Cancelled"),
+    ] {
         let shop = Shop::sqlite()?;
         open_shop(&shop, &[CHALLENGED, DECLINED]).await?;
         let hide = "UPDATE invoices SET fence = 1 WHERE id =";
@@ -160,7 +163,7 @@ async fn a_hidden_row_is_not_payable_unless_on_failed_has_hidden_it() -> Result<
         billing.charge_all(0, &["declined=2"]).await?;
         shop.sql(&format!("{hide} 2")).await?;
         billing.charge_all(0, &[]).await?;
-        assert_eq!(billing.statuses("1 2").await?, "Failed Cancelled");
+        assert_eq!(billing.statuses("1 2").await?, statuses);
         assert_eq!(billing.payable().await?, "1");
     }
     Ok(())

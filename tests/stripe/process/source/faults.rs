@@ -238,6 +238,8 @@ async fn columns_allow_an_application_to_remove_paid_rows() -> Result<()> {
         billing.charge_all(0, &["charged=1 "]).await?;
         shop.sql("DELETE FROM invoices WHERE status = 'paid'")
             .await?;
+        let archive = format!("invoice answer {} --archived", id - 1);
+        billing.operator(&archive).await?;
         add(&shop, &format!("({id}, 'ana')")).await?;
     }
     assert_eq!(billing.charges().await?, "1:1000 2:1000 3:1000");

@@ -212,7 +212,7 @@ async fn the_age_of_a_void_rows_payment_counts_from_the_due_date_of_the_copy() -
 
 #[tokio::test]
 #[ignore = "long"]
-async fn an_archived_or_missing_row_asks_nothing() -> Result<()> {
+async fn an_archived_row_asks_nothing_and_a_deleted_one_holds_its_copy() -> Result<()> {
     for has_columns in [false, true] {
         let shop = Shop::sqlite()?;
         open_shop(&shop, &[VISA]).await?;
@@ -227,6 +227,59 @@ async fn an_archived_or_missing_row_asks_nothing() -> Result<()> {
             INSERT INTO invoices (id) VALUES (3)",
         )
         .await?;
+        billing.charge_all(1, &["it is deleted"]).await?;
+        billing.operator("invoice answer 1 --archived").await?;
+        billing.operator("invoice retry 3").await?;
+        billing.charge_all(0, &["charged=1 "]).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_paid_row_that_is_marked_as_deleted_holds_its_copy_although_state_calls_it_paid()
+-> Result<()> {
+    let shop = Shop::sqlite()?;
+    open_shop(&shop, &[VISA]).await?;
+    shop.sql("ALTER TABLE invoices ADD COLUMN deleted_at date")
+        .await?;
+    shop.edit_mapping("AND cents > 0", "AND cents > 0 AND deleted_at IS NULL")?;
+    let billing = Billing::start(&shop).await?;
+    billing.charge_all(0, &["charged=1 "]).await?;
+    shop.sql(
+        "UPDATE invoices SET deleted_at = '2020-02-01';
+        INSERT INTO invoices (id) VALUES (2)",
+    )
+    .await?;
+    billing
+        .charge_all(1, &["may be void: deleted_at is"])
+        .await?;
+    billing.operator("invoice answer 1 --move-to 2").await?;
+    assert_eq!(billing.statuses("2").await?, "Paid");
+    assert_eq!(billing.charges().await?, "1:8000");
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_overdue_row_needs_a_person_and_is_collected_once_it_is_selected_again() -> Result<()> {
+    for has_columns in [false, true] {
+        let shop = Shop::sqlite()?;
+        open_shop(&shop, &[DECLINED]).await?;
+        if has_columns {
+            shop.write_config(COLUMNS)?;
+        }
+        let billing = Billing::start(&shop).await?;
+        billing.charge_all(0, &["declined=1"]).await?;
+        shop.sql(&format!(
+            "UPDATE invoices SET status = 'overdue', card = '{VISA}'"
+        ))
+        .await?;
+        billing.operator("invoice retry 1").await?;
+        billing.charge_all(1, &["neither paid nor void"]).await?;
+        let list = "invoice list --needs-person held -o name";
+        assert_eq!(billingctl(&billing.cluster, list, 0, &[]).await?, "1\n");
+
+        shop.sql("UPDATE invoices SET status = 'open'").await?;
+        billing.operator("invoice retry 1").await?;
         billing.charge_all(0, &["charged=1 "]).await?;
     }
     Ok(())

@@ -22,6 +22,7 @@ use crate::layout::{Layout, Preflight, Written, json};
 use crate::result::InvoiceResult;
 use crate::row::{InvoiceColumns, Row, RowState, filled, take};
 use crate::schema::{Column, TableSchema};
+use crate::signs::says_nothing_is_owed;
 
 /// `$1`: a table. Returns no row unless row-level security applies to the role. Then it returns
 /// the commands for which the role has a policy, such as `r` for SELECT and `w` for UPDATE.
@@ -124,7 +125,7 @@ impl ResultColumns {
     fn read_row(&self, cells: Cells) -> Row {
         let mut cells = cells.into_iter();
         let mut row = Row::read(&mut cells, self.config.amounts);
-        let [state, reference, fence, version] = take(&mut cells);
+        let [state, status, reference, fence, version] = take(&mut cells);
         row.fence = fence.parse().ok().map(FencingToken);
         row.state = match state.as_str() {
             "open" => RowState::Open,
@@ -134,6 +135,8 @@ impl ResultColumns {
         };
         row.owed = matches!(row.state, RowState::Open | RowState::Failed);
         row.is_voided = state.is_empty();
+        row.has_unclear_status =
+            matches!(state.as_str(), "" | "archived") && !says_nothing_is_owed(&status);
         row.is_recognised = row.fence.is_some();
         row.reopened = row.state == RowState::Open && row.fence.is_some();
         row.reference = filled(reference);

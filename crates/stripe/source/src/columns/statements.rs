@@ -68,6 +68,7 @@ impl Statements {
         let cells = [
             invoice.select(dialect),
             sql.state(),
+            dialect.text(&cell(&config.columns.status)),
             dialect.text(&reference),
             dialect.text(&fence),
             sql.version(),

@@ -25,7 +25,7 @@ const PAYER_NAME: &str = "# Shows who pays. No charge depends on it.";
 const AMOUNTS: &str = "# \"minor\": an amount of 1250 is 12.50. \"decimal\": 12.50 is 12.50.";
 const OWED: &str = "# The rows to charge. The worker reads a row again just before it charges it.";
 const STATE: &str =
-    "# Whether one invoice is open, paid, failed or archived. Any other word means void.";
+    "# Whether one invoice is open, paid, failed, archived or void. Any other word needs a person.";
 const TOTAL: &str =
     "# The total of any invoice, and what is paid of it. Their difference is the amount of owed.";
 const OWN_TABLES: &str = "# billingd's own tables.";

@@ -38,7 +38,7 @@ use crate::layout::{Layout, Preflight, Written, json, source_name};
 use crate::result::InvoiceResult;
 use crate::row::{Debt, InvoiceColumns, Row, RowState};
 use crate::schema::TableSchema;
-use crate::signs::ColumnSign;
+use crate::signs::{ColumnSign, says_nothing_is_owed};
 
 /// A source of version 2: a database that has accepted the user's queries.
 pub(crate) struct Queries {
@@ -49,8 +49,7 @@ pub(crate) struct Queries {
     /// False: billingd's tables do not exist yet, or the role may not read them.
     has_tables: AtomicBool,
     doubts: Option<DoubtColumns>,
-    /// `None`: the file has the query `state`.
-    void_signs: Option<VoidSigns>,
+    void_signs: VoidSigns,
     lists_bookings: bool,
 }
 
@@ -69,10 +68,7 @@ impl Queries {
         checks::validate(&database, &checks::reads(&statements), config.row_security).await?;
         let tables = OwnTables::new(dialect, config.results.as_deref(), config.events.as_deref());
         let archived = archived_states(config.archived.as_deref());
-        let void_signs = match config.state {
-            Some(_) => None,
-            None => Some(VoidSigns::new(&database, &statements, &tables, archived).await?),
-        };
+        let void_signs = VoidSigns::new(&database, &statements, &tables, archived).await?;
         let queries = Queries {
             config: config.clone(),
             doubts: doubt_columns(&database, &statements, &config.ignore).await?,
@@ -157,7 +153,8 @@ impl Queries {
                 // A worker may have closed the row since it was read.
                 *row = self.reader().row(session, &row.id).await?;
             }
-            row.is_voided = !row.owed && row.status.iter().any(|word| self.means_void(word));
+            row.is_voided = !row.owed && row.status.iter().any(|word| self.may_mean_void(word));
+            row.has_unclear_status = !row.owed && row.status.iter().any(|word| is_unclear(word));
             if let Some(stored) = stored {
                 add_result(row, stored);
             }
@@ -248,8 +245,8 @@ impl Queries {
         Ok(rows)
     }
 
-    /// Whether this word of the query `state`, in lower case, says that the row is void.
-    fn means_void(&self, word: &str) -> bool {
+    /// Whether this word of the query `state`, in lower case, may say that a paid row is void.
+    fn may_mean_void(&self, word: &str) -> bool {
         let archived = archived_states(self.config.archived.as_deref());
         !matches!(word, "open" | "paid" | "failed") && archived.iter().all(|state| state != word)
     }
@@ -278,6 +275,11 @@ impl Queries {
             written => written,
         }
     }
+}
+
+/// Whether this word of the query `state`, in lower case, leaves open whether an unpaid row is owed.
+fn is_unclear(word: &str) -> bool {
+    !matches!(word, "open" | "paid" | "failed") && !says_nothing_is_owed(word)
 }
 
 /// The columns beside the id's own that neither `owed` nor `ignore` mentions.
@@ -473,11 +475,11 @@ impl Layout for Queries {
         closed: &[&str],
         owed_id: &str,
     ) -> Result<BTreeMap<String, String>, Error> {
-        let Some(signs) = self.void_signs.as_ref().filter(|_| !closed.is_empty()) else {
+        if closed.is_empty() {
             return Ok(BTreeMap::new());
-        };
+        }
         let mut session = self.database.session().await?;
-        signs
+        self.void_signs
             .find(&mut session, &self.statements, closed, owed_id)
             .await
     }

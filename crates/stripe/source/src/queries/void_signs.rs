@@ -1,5 +1,6 @@
-//! Tells a void row from a paid one for a file without the query `state`, by the *signs* that the
-//! application has left on the row. `owed` returns neither row. There are two kinds of sign:
+//! Tells a void row from a paid one by the *signs* that the application has left on the row. `owed`
+//! returns neither row, and the query `state` may be missing or overlook a mark. There are two kinds
+//! of sign:
 //!
 //! - A column says it: `voided_at` is set, or the status is a word such as `cancelled`.
 //! - A condition of `owed` has stopped holding, and the payment does not explain that. `owed` must
@@ -19,11 +20,8 @@ use crate::database::{Database, Session, Sql};
 use crate::doubts::is_set;
 use crate::error::Error;
 use crate::schema::TableSchema;
-use crate::signs::{ColumnSign, is_among};
+use crate::signs::{ColumnSign, VOID_WORDS, is_among};
 
-const VOID_WORDS: &str = "void voided cancel cancelled canceled deleted reversed credited replaced \
-    superseded reissued annulled storno storniert annule annulé annulée anulada anulado annullata \
-    annullato geannuleerd";
 const PAID_WORDS: &str = "paid fully_paid settled succeeded complete completed bezahlt payé payée \
     pagada pagado pagata betaald";
 /// Read even if `owed` does not name them. Another status may be that of a reminder or a parcel.

@@ -85,6 +85,7 @@ impl Source {
 fn object_of_bad_row(planned: &RowPlan) -> Option<(&StatedInvoice, &ObjectId)> {
     let RowStep::Ask(
         RowQuestion::Unusable(_)
+        | RowQuestion::MayStillBeOwed
         | RowQuestion::OtherDebt(..)
         | RowQuestion::OtherPaidDebt(..)
         | RowQuestion::OtherDueDate { .. },

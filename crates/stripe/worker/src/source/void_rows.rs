@@ -6,7 +6,7 @@
 //!
 //! A `billing.toml` without the query `state` shows only that a row is no longer owed, and a paid
 //! row looks like a void one. The search then finds both. [`VoidRow::sign`] and [`lookalike`] pick
-//! among them.
+//! among them. A row that `state` calls paid may have a sign too, and a deleted row always has one.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,7 +56,7 @@ pub struct VoidRow {
     pub is_running: bool,
     /// The outcome can take days, as that of a debit or an operator's answer does.
     pub is_waiting: bool,
-    /// Without the query `state`: what shows that the application may have voided the row.
+    /// What shows that the application may have voided the row, although no status says so.
     pub sign: Option<String>,
     /// A payment or transfer that an operator has struck. The ledger no longer counts it, but the
     /// customer may have paid it.
@@ -257,26 +257,38 @@ async fn void_rows_among(
         return Ok(Vec::new());
     }
     let mut rows = database.rows(&ids).await?;
+    let exists = |id: &str| {
+        rows.iter()
+            .any(|row| row.id == id && row.state != RowState::Missing)
+    };
+    let mut signs: BTreeMap<_, _> = ids
+        .iter()
+        .filter(|id| !exists(id))
+        .map(|id| ((*id).to_owned(), "it is deleted".to_owned()))
+        .collect();
+    rows.retain(|row| !row.owed && row.state != RowState::Missing);
+    // Any other word of `state` says that the row is void or archived.
+    let unexplained: Vec<_> = rows
+        .iter()
+        .filter(|row| !row.is_voided && !row.has_unclear_status)
+        .map(|row| row.id.as_str())
+        .collect();
+    signs.extend(database.void_signs(&unexplained, copy.invoice_id()).await?);
     // Only a row that may be void is worth the further queries.
     if database.config().tells_void_rows() {
         // A `state` that compares the sums calls an emptied row paid.
-        let is_paid = |row: &&mut Row| !row.owed && row.status.as_deref() == Some("paid");
+        let is_paid = |row: &&mut Row| row.status.as_deref() == Some("paid");
         if database.lists_bookings() && database.config().has_total() {
             database
                 .read_books(rows.iter_mut().filter(is_paid).collect())
                 .await?;
         }
         rows.retain(|row| row.is_voided || is_emptied(row, copy));
-    } else {
-        rows.retain(|row| !row.owed && row.state != RowState::Missing);
-        if database.config().lists_payments() {
-            database.read_books(rows.iter_mut().collect()).await?;
-        }
+    } else if database.config().lists_payments() {
+        database.read_books(rows.iter_mut().collect()).await?;
     }
-    recent.retain(|(_, facts)| rows.iter().any(|row| row.id == facts.invoice_id()));
-    let closed: Vec<_> = recent.iter().map(|(_, facts)| facts.invoice_id()).collect();
     let row_of = |facts: &InvoiceFacts| rows.iter().find(|row| row.id == facts.invoice_id());
-    let signs = database.void_signs(&closed, copy.invoice_id()).await?;
+    recent.retain(|(_, facts)| row_of(facts).is_some() || signs.contains_key(facts.invoice_id()));
     let void_row = |(money_at_ms, facts): (u64, &InvoiceFacts)| VoidRow {
         id: facts.invoice_id().to_owned(),
         bill: facts.bill.clone(),

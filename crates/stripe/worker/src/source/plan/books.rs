@@ -388,8 +388,7 @@ impl InvoiceAndRow<'_> {
     fn has_given_up(self, books: &BooksView, is_covered: bool) -> bool {
         let InvoiceAndRow { invoice, row, .. } = self;
         if row.is_hidden() {
-            let was_void = books.total.as_ref().is_some_and(|total| total.is_void);
-            return was_void || self.must_stop_for_hidden_row();
+            return books.total.as_ref().is_some_and(|total| total.is_void);
         }
         let was_given_up = books.total.iter().any(|total| {
             total.is_void && total.other == 0 && !(total.is_by_person && total.total > 0)
@@ -401,18 +400,6 @@ impl InvoiceAndRow<'_> {
         let may_be_paid =
             row.state == RowState::Paid || is_covered || (invoice.has_loss() && !was_given_up);
         !row.owed && (row.is_voided || !may_be_paid)
-    }
-
-    /// Whether the invoice of a hidden row would be charged, or its customer could still pay.
-    fn must_stop_for_hidden_row(self) -> bool {
-        let facts = &self.invoice.facts;
-        let says_open =
-            self.row.state != RowState::Failed && self.row.status.as_deref() == Some("open");
-        match facts.status {
-            Some(InvoiceStatus::Pending | InvoiceStatus::Processing) => true,
-            Some(InvoiceStatus::Failed) => says_open && facts.object.is_some(),
-            _ => false,
-        }
     }
 
     /// Returns the step for a closed row whose reading would mislead the ledger. It is hidden and

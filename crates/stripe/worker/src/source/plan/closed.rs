@@ -16,8 +16,7 @@ impl<'a> InvoiceAndRow<'a> {
     /// or cancels an invoice that has no attempt and no entry. Any difference about money that
     /// remains after that becomes a question for an operator.
     ///
-    /// A hidden row only waits, with two exceptions: the worker books a payment, and cancels the
-    /// invoice if the customer could still complete its provider object.
+    /// A hidden row only waits, unless the worker must book a payment.
     pub(super) fn plan_closed(self) -> RowStep {
         let InvoiceAndRow {
             setup,
@@ -32,17 +31,10 @@ impl<'a> InvoiceAndRow<'a> {
                 .map_or(RowStep::Nothing, RowStep::Report);
         }
         if row.is_hidden() {
-            // The application may have marked the row as deleted, so the customer must no longer be
-            // able to complete a payment for it.
-            let says_open = row.state != RowState::Failed && row.status.as_deref() == Some("open");
-            return match facts.status {
-                Some(InvoiceStatus::Paid) => RowStep::Book,
-                Some(InvoiceStatus::Pending | InvoiceStatus::Failed)
-                    if says_open && facts.object.is_some() =>
-                {
-                    RowStep::Cancel
-                }
-                _ => RowStep::Wait,
+            return if invoice.has_status(InvoiceStatus::Paid) {
+                RowStep::Book
+            } else {
+                RowStep::Wait
             };
         }
         if !self.is_void() && self.has_unbooked_return() {

@@ -4,6 +4,7 @@
 //! These words have a fixed meaning here:
 //!
 //! - A row is *open* if it asks for money. Otherwise it is *closed*: paid, void, gone or hidden.
+//!   A *hidden* row is missing from `owed`, although its state is open or failed.
 //! - A *report* tells the ledger what the row shows. The first one submits the invoice.
 //! - *Our* payments are the payments that this ledger has started. All others are from *outside*.
 //! - A row *lists* an entry if the table names its id, or a worker has booked it there.
@@ -339,6 +340,7 @@ impl InvoiceAndRow<'_> {
         let books = facts.books().filter(|_| follows_readings(setup, invoice));
         let step = match (self.doubt_about_outcome(), books) {
             (Some(question), _) => RowStep::Ask(question),
+            (None, _) if self.may_still_be_owed() => RowStep::Ask(RowQuestion::MayStillBeOwed),
             (None, Some(books)) => self.plan_books(books).unwrap_or_else(RowStep::Ask),
             (None, None) if is_open => self.plan_open().unwrap_or_else(RowStep::Ask),
             (None, None) => self.plan_closed(),
@@ -353,6 +355,27 @@ impl InvoiceAndRow<'_> {
             return RowStep::Report(self.report(invoice.row_open, |entry| is_listed(row, entry)));
         }
         step
+    }
+
+    /// Whether the invoice has money due, and its row has left `owed` without being called paid or
+    /// void. For example, a card is declined, and the application sets the status `overdue`.
+    fn may_still_be_owed(self) -> bool {
+        let InvoiceAndRow { invoice, row, .. } = self;
+        let facts = &invoice.facts;
+        // An application may archive a row that billingd has paid, and must still get its loss.
+        let is_unclear = row.has_unclear_status && (row.is_voided || row.state == RowState::Other);
+        match facts.status {
+            _ if facts.sums().due == 0 => false,
+            Some(InvoiceStatus::Paid | InvoiceStatus::Cancelled) => false,
+            Some(InvoiceStatus::Pending | InvoiceStatus::Processing) => {
+                is_unclear || row.is_hidden()
+            }
+            // The customer could still complete the payment of a row that is marked as deleted.
+            Some(InvoiceStatus::Failed) if row.is_hidden() && row.state != RowState::Failed => {
+                facts.object.is_some() && row.status.as_deref() == Some("open")
+            }
+            _ => is_unclear,
+        }
     }
 
     /// Whether this source owns the invoice, or may adopt it from a file or from its former name.

@@ -56,6 +56,8 @@ pub enum RowQuestion {
     /// With the id of the void row.
     #[error("it may replace the row {0:?}, which is paid and void")]
     MayReplace(String),
+    #[error("its row is no longer among the owed ones, but its status says neither paid nor void")]
+    MayStillBeOwed,
     /// With the id of the paid row.
     #[error(
         "it looks like the paid row {0:?}, whose payment the table does not list, and billing.toml cannot tell whether that was voided"
@@ -169,6 +171,7 @@ impl RowQuestion {
     pub fn listing(&self) -> ListedBy {
         match self {
             Self::MayReplace(_)
+            | Self::MayStillBeOwed
             | Self::LooksLike(_)
             | Self::MayBeVoid(..)
             | Self::MayReplaceStruck(..)
@@ -259,9 +262,12 @@ impl RowQuestion {
             Self::Raised(_) => {
                 "if it is owed, run `billingctl invoice answer` with --amount. If not, correct the row, or cancel the invoice"
             }
+            Self::MayStillBeOwed => {
+                "if it is owed, let billing.toml select it, and retry. If not, let `state` call it paid or void, or cancel the invoice"
+            }
             Self::MayReplace(void) => &paid_void_row_advice(void),
             Self::LooksLike(paid) | Self::MayBeVoid(paid, _) => &format!(
-                "add the query `state` to the file and let it tell void rows, or run billingctl invoice answer {}: with --archived if both rows are owed, with --move-to and this invoice if it replaces that row, or with --refund",
+                "let the query `state` tell void and archived rows, or run billingctl invoice answer {}: with --archived if both rows are owed, with --move-to and this invoice if it replaces that row, or with --refund",
                 id_argument(paid)
             ),
             Self::MayReplaceStruck(void, _) => &format!(

@@ -26,8 +26,14 @@ const TABLE: &str = "
     pending 80 row=50 owed=50               | open 60                        | raised 60
     pending 80 new                          | open 80 customer=ben           | OtherDebt
     pending 80                              | open 80 later                  | Wait
-    pending 80                              | hidden                         | Wait
-    pending 80 payable                      | hidden                         | Cancel
+    pending 80                              | hidden                         | MayStillBeOwed
+    pending 80 payable                      | hidden                         | MayStillBeOwed
+    pending 80                              | overdue                        | MayStillBeOwed
+    pending 80 new                          | archived                       | MayStillBeOwed
+    failed 80                               | overdue                        | MayStillBeOwed
+    waiting 80 running                      | overdue                        | MayStillBeOwed
+    failed 80 payable                       | hidden                         | MayStillBeOwed
+    failed 80                               | hidden                         | Wait
     failed 80 payable                       | failed                         | Wait
     pending 80 new                          | void                           | Cancel
     pending 80                              | void                           | void
@@ -275,7 +281,8 @@ fn row(words: Words) -> Row {
     row.debt = words.debt().ok_or_else(String::new);
     row.owed = row.debt.is_ok() && !words.has("void") && !words.has("unowed");
     row.written_by = words.value("by");
-    row.is_voided = words.first() == "void";
+    row.is_voided = matches!(words.first(), "void" | "overdue");
+    row.has_unclear_status = matches!(words.first(), "overdue" | "archived");
     row.reopened = words.has("reopened");
     row.due_s = words.number("date");
     row.due_later = words.has("later");

@@ -439,7 +439,10 @@ fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> 
             .windows(2)
             .any(|pair| pair[1].amount > pair[0].amount);
     let has_fee_left = has_fee && payments().any(|payment| payment.ours && payment.has_succeeded());
+    let has_refunded_payment =
+        payments().any(|payment| !payment.ours && payment.refunded == payment.amount);
     match reason {
+        PersonReason::Held | PersonReason::ReconcileFinding if has_refunded_payment => true,
         PersonReason::Question => ending.step().is_some(),
         PersonReason::OpenDispute => payments().any(|payment| !payment.open_disputes.is_empty()),
         PersonReason::RepeatDiffers => shop.application.has_higher_call.contains(&nth),
@@ -475,7 +478,7 @@ fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> 
             debt.has_bad_row
                 || is_closed_too_early
                 || (shop.lacks_total(nth) && has_deposit)
-                || void_row_with_transfer(shop, nth).is_some()
+                || row_that_may_be_replaced(shop, nth).is_some()
         }
         PersonReason::ApplicationSilent => debt.way == Way::Api,
         // The other reasons end with the faults.
@@ -483,13 +486,18 @@ fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> 
     }
 }
 
-/// Returns the customer's other debt if its row is void and counts a transfer. Only a person knows
-/// whether this debt replaces it.
-fn void_row_with_transfer(shop: &Shop, nth: usize) -> Option<usize> {
+/// Returns the customer's other debt if its row is void and counts a transfer, or is deleted and
+/// has had money. Only a person knows whether this debt replaces it.
+fn row_that_may_be_replaced(shop: &Shop, nth: usize) -> Option<usize> {
     shop.debts[nth].sibling.filter(|other| {
         let void = &shop.debts[*other];
         let has_transfer = void.transfers.keys().any(|id| void.booked.contains(id));
-        void.closed_with.is_some() && has_transfer && !shop.lacks_total(*other)
+        let is_deleted = shop
+            .table_of(*other)
+            .is_some_and(|table| table.lacks_row(&void.id));
+        let had_money = shop.standing(*other).paid > 0 || !void.transfers.is_empty();
+        (void.closed_with.is_some() && has_transfer && !shop.lacks_total(*other))
+            || (is_deleted && had_money)
     })
 }
 
@@ -523,7 +531,7 @@ fn take_step(shop: &mut Shop, nth: usize, reason: PersonReason) -> Result<()> {
             }
             return InvoiceReview { shop, debt: nth }.correct_row();
         }
-        if let Some(void) = void_row_with_transfer(shop, nth) {
+        if let Some(void) = row_that_may_be_replaced(shop, nth) {
             let archived = Request::DecideVoidRow {
                 answer: v1::VoidRowAnswer::Archived,
                 to: String::new(),

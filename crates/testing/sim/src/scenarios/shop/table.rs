@@ -247,6 +247,12 @@ impl Table {
         Ok(u64::try_from(open.optional()?.unwrap_or(0)).unwrap_or(0))
     }
 
+    /// Whether the shop has deleted the invoice's row.
+    pub fn lacks_row(&self, invoice: &str) -> bool {
+        self.texts(&format!("SELECT id FROM invoices WHERE id = '{invoice}'"))
+            .is_ok_and(|ids| ids.is_empty())
+    }
+
     fn texts(&self, query: &str) -> Result<BTreeSet<String>> {
         let mut query = self.connection.prepare(query)?;
         let texts = query.query_map([], |row| row.get(0))?;
