@@ -245,9 +245,11 @@ async fn a_payment_is_a_success_until_all_of_it_is_refunded() -> Result<()> {
     test.refund(&in_shop, 1000).await?;
     assert_refused(
         &test.ask("inv-2", 1000, VISA).await?,
-        "payment_returned",
-        &["refunded"],
+        "payment_unnamed",
+        &["refunded in full"],
     );
+    test.operate("invoice retry inv-2").await?;
+    assert_ne!(test.pay("inv-2", 1000, VISA).await?["id"], in_shop["id"]);
 
     // The job's payment was the rest after a deposit.
     test.pay_in_shop("inv-3", "pm_card_visa").await?;
@@ -281,6 +283,7 @@ async fn a_job_never_gets_another_customer_s_payment() -> Result<()> {
     // The metadata names our customer, so the ledger counts this payment.
     let form = "amount=5000&currency=eur&customer=cus_ben&confirm=true&payment_method=pm_card_visa&metadata[invoice_id]=inv-1&metadata[customer_id]=cus_42";
     let of_ben = test.provider.call("POST /v1/payment_intents", form).await?;
+    test.state_debt("inv-1", 5000, 0).await?.ok()?;
     for more in [VISA, "&expand[]=customer"] {
         let refusal = test.ask("inv-1", 5000, more).await?;
         assert_refused(
@@ -347,6 +350,7 @@ async fn another_program_s_payment_with_another_description_needs_a_person() -> 
             .provider
             .call("POST /v1/payment_intents", &form)
             .await?;
+        test.state_debt(id, 4000, 0).await?.ok()?;
         let more = format!("{VISA}&description={description}");
         assert_eq!(test.pay(id, 4000, &more).await?["id"], deposit["id"]);
         assert_eq!(test.need(id).await?, need, "{id}");
@@ -539,7 +543,7 @@ async fn every_answer_is_read_in_the_job_s_version_or_in_none() -> Result<()> {
             );
             Request::new("POST /v1/payment_intents").form(&form)
         };
-        let retrieve = Request::new("GET /v1/payment_intents?limit=1");
+        let retrieve = Request::new("GET /v1/payment_intents?limit=1&customer=cus_42");
         for (mut request, status) in [(create(&poor()), 402), (create(VISA), 200), (retrieve, 200)]
         {
             if let Some(version) = version {
@@ -591,5 +595,64 @@ async fn stripe_s_python_library_raises_the_errors_that_a_job_expects() -> Resul
         .expect(0, &[])?;
     assert_eq!(test.books("inv-1").await?, (vec![5000], 1));
     assert_eq!(test.need("inv-1").await?, Some(PersonReason::RepeatDiffers));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_deposit_of_half_does_not_answer_a_job_s_call_for_the_rest() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    test.pay_in_shop("half", "pm_card_visa").await?;
+    for _ in 0..2 {
+        let refusal = test.ask("half", 1000, VISA).await?;
+        assert_refused(&refusal, "invoice_already_paid", &["or a deposit"]);
+    }
+    // After a PUT, the amount is known to be the whole invoice.
+    let whole = test.pay_in_shop("whole", "pm_card_visa").await?;
+    test.state_debt("whole", 1000, 0).await?.ok()?;
+    assert_eq!(test.pay("whole", 1000, VISA).await?["id"], whole["id"]);
+
+    let all = test.call("GET /v1/payment_intents").await?;
+    all.is(400, json!({"error": {"type": "invalid_request_error"}}));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_call_is_not_told_paid_after_the_refund_of_another_program_s_payment() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    let in_shop = test.pay_in_shop("inv-1", "pm_card_visa").await?;
+    let call = json!({"amount_minor": 1000, "payment_method": "pm_card_visa"});
+    let paid = test.charge("inv-1", call.clone()).await?;
+    paid.is(200, json!({"status": "paid"}));
+    test.refund(&in_shop, 1000).await?;
+    // A job's call reads the refund, as a webhook would.
+    test.ask("inv-1", 1000, VISA).await?.is(400, json!({}));
+    let refusal = test.charge("inv-1", call).await?;
+    refusal.is(409, json!({"code": "payment_returned"}));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_plain_retry_does_not_repeat_the_final_decline_of_a_named_card() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    test.decline("inv-1", "pm_card_chargeDeclinedExpiredCard")
+        .await?;
+    let words = ["declined for good", "--default-method"];
+    for line in [
+        "invoice retry inv-1",
+        "invoice requeue inv-1 --reason again",
+    ] {
+        billingctl(&test.cluster, line, 1, &words).await?;
+    }
+    billingctl(
+        &test.cluster,
+        "invoice retry --status FAILED --yes",
+        0,
+        &words,
+    )
+    .await?;
+    test.wait_for_status("inv-1", "failed").await?;
+    test.operate("invoice retry inv-1 --default-method").await?;
+    test.wait_for_status("inv-1", "paid").await?;
+    assert_eq!(test.books("inv-1").await?, (vec![4900], 1));
     Ok(())
 }

@@ -46,8 +46,12 @@ impl RunningCall {
             state.note_search();
         }
         let mut result = self.drive(&call, &mut state, &mut invoice).await;
-        if result.is_ok() && call.exact_amount && invoice.status == Some(InvoiceStatus::Paid) {
-            result = Box::pin(self.check_exact_payment(&call, &invoice)).await;
+        if result.is_ok() && invoice.status == Some(InvoiceStatus::Paid) {
+            result = if call.exact_amount {
+                Box::pin(self.check_exact_payment(&call, &invoice)).await
+            } else {
+                exact::check_other_money_is_kept(&invoice, call.debt.amount)
+            };
         }
         match result {
             Ok(()) => Ok(Charged {
@@ -179,17 +183,22 @@ impl RunningCall {
         Err(ApiError::new(Reason::InvalidRequest, why))
     }
 
-    /// Fails unless the paid invoice has a payment of the call's exact amount.
+    /// Fails unless the paid invoice has a payment of the call's exact amount. Another program's
+    /// payment may be a deposit of half, so it counts only if the debt is known to be whole.
     async fn check_exact_payment(
         &self,
         call: &ChargeCall,
         invoice: &InvoiceFacts,
     ) -> Result<(), ApiError> {
-        if exact::payment_of(invoice, call.debt.amount).is_some() {
+        let payment = exact::payment_of(invoice, call.debt.amount);
+        if payment.is_some_and(|payment| payment.own) {
             return Ok(());
         }
         let history = self.client().history(&call.debt.invoice).await?;
         let is_whole = exact::is_whole_debt(invoice, &history);
+        if is_whole && payment.is_some() {
+            return Ok(());
+        }
         Err(exact::paid_otherwise(invoice, call.debt.amount, is_whole))
     }
 

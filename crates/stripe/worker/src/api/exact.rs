@@ -92,6 +92,18 @@ fn is_refunded(invoice: &InvoiceFacts, amount: AmountMinor) -> bool {
     sums.refunded >= amount.get() && sums.paid.saturating_sub(sums.refunded) < sums.owed
 }
 
+/// Fails if billingd has made no payment for the paid invoice, and the other payments have gone back
+/// as refunds. The caller would otherwise take the answer for money that has arrived.
+pub fn check_other_money_is_kept(
+    invoice: &InvoiceFacts,
+    asked: AmountMinor,
+) -> Result<(), ApiError> {
+    if !has_own_payment(invoice) && is_refunded(invoice, asked) {
+        return Err(refusal(invoice, asked, Reason::PaymentReturned, REFUNDED));
+    }
+    Ok(())
+}
+
 /// Returns the recorded debt if the ledger would lower it to the call's amount.
 pub fn debt_to_lower(invoice: &InvoiceFacts, asked: &Debt) -> Option<Debt> {
     let may_lower = invoice.message().order.as_ref()?.may_lower_debt;

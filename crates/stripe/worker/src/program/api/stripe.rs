@@ -70,6 +70,7 @@ pub async fn answer(
             }
             (&Method::GET, path) if is_forwarded(path) => {
                 let uri = request.uri().clone();
+                check_is_narrow(&uri, invoice_key)?;
                 forward(api, &uri, version).await
             }
             (method, path) => Err(unsupported(method, path)),
@@ -114,6 +115,55 @@ fn is_forwarded(path: &str) -> bool {
         ["", "v1", "customers", id, "payment_methods", method] => is_id(id) && is_id(method),
         _ => false,
     }
+}
+
+/// Fails for a list or a search that names no customer, payment or invoice. It would show the
+/// application every customer of the Stripe account, with their addresses.
+fn check_is_narrow(uri: &Uri, invoice_key: Option<&MetadataKey>) -> Result<(), Problem> {
+    let query = uri.query().unwrap_or_default();
+    // Stripe may take any value of a repeated parameter.
+    let has = |wanted: &str, is_narrow: &dyn Fn(&str) -> bool| {
+        let values: Vec<_> = form_urlencoded::parse(query.as_bytes())
+            .filter_map(|(name, value)| (name == wanted).then_some(value))
+            .collect();
+        !values.is_empty() && values.iter().all(|value| is_narrow(value))
+    };
+    let names = |name| has(name, &|value| !value.trim().is_empty());
+    let segments: Vec<_> = uri.path().split('/').skip(2).collect();
+    let is_narrow = match segments[..] {
+        ["customers"] => names("email"),
+        ["charges"] => names("customer") || names("payment_intent"),
+        [_] => names("customer"),
+        [_, "search"] => has("query", &|search| is_narrow_search(search, invoice_key)),
+        _ => true,
+    };
+    if is_narrow {
+        return Ok(());
+    }
+    Err(Problem::invalid(
+        "billingd forwards a list only with `customer`, `payment_intent` or `email`, and a search \
+         only if it begins with a customer, an email address or the invoice's id, and has no OR. \
+         Send this read to Stripe with a second client",
+    ))
+}
+
+/// Whether the first clause of the search selects one customer or invoice, and no other clause can
+/// add results.
+fn is_narrow_search(search: &str, invoice_key: Option<&MetadataKey>) -> bool {
+    let search = search.trim_start().replace('"', "'");
+    let Some((field, value)) = search.split_once(":'") else {
+        return false;
+    };
+    let key = field
+        .strip_prefix("metadata['")
+        .and_then(|rest| rest.strip_suffix("']"));
+    let names_invoice = key.is_some_and(|key| {
+        key == "invoice_id" || invoice_key.is_some_and(|own| own.as_str() == key)
+    });
+    let has_or = search
+        .split(|letter: char| letter.is_whitespace() || letter == '\'')
+        .any(|word| word.eq_ignore_ascii_case("or"));
+    (names_invoice || matches!(field, "customer" | "email")) && !value.starts_with('\'') && !has_or
 }
 
 /// Forwards a read to Stripe, and answers in the caller's version of Stripe's API.
@@ -243,4 +293,34 @@ fn error_response(problem: Problem, intent: Option<Value>) -> Response {
         problem.request_id.map(|id| [("request-id", id)]),
     );
     (headers, json(status, &json!({ "error": error }))).into_response()
+}
+
+#[test]
+fn only_a_read_about_one_customer_payment_or_invoice_is_forwarded() -> anyhow::Result<()> {
+    let key: MetadataKey = "order_id".parse().map_err(anyhow::Error::msg)?;
+    for (read, is_forwarded) in [
+        ("payment_intents/pi_1", true),
+        ("customers/cus_1/payment_methods", true),
+        ("payment_intents?limit=1&customer=cus_1", true),
+        ("charges?payment_intent=pi_1", true),
+        ("customers?email=ana@example.com", true),
+        ("charges/search?query=customer:'cus_1'+AND+amount:80", true),
+        (
+            "payment_intents/search?query=metadata[%22order_id%22]:%2217%22",
+            true,
+        ),
+        ("payment_intents", false),
+        ("payment_methods?type=card", false),
+        ("customers?customer=cus_1", false),
+        ("charges?customer=", false),
+        ("charges?customer=cus_1&customer=", false),
+        ("charges/search?query=amount:80", false),
+        ("charges/search?query=-customer:'cus_1'", false),
+        ("charges/search?query=customer:'cus_1'+OR+amount:80", false),
+        ("payment_intents/search?query=metadata['shop']:'tea'", false),
+    ] {
+        let checked = check_is_narrow(&format!("/v1/{read}").parse()?, Some(&key));
+        assert_eq!(checked.is_ok(), is_forwarded, "{read}");
+    }
+    Ok(())
 }
