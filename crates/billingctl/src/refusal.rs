@@ -58,7 +58,7 @@ pub fn of_statement(
             }
             _ if correct_attempted => {
                 "a file changes no invoice of a table or of the HTTP API; one with \
-                 entries keeps its currency, and needs a file with whole amounts and no open ones"
+                 entries keeps its currency"
             }
             // The ledger names the due date only if nothing else differs.
             "due_at" => "keep the recorded due date, or add --correct-attempted",

@@ -56,12 +56,12 @@ async fn money_waits_for_its_invoice_and_a_late_fee_keeps_the_id() -> Result<()>
     let export = "invoice_id,customer_id,Balance,currency\nNº 17,ana,50.00,EUR\n";
     let export = test.write("export.csv", export)?;
     let export = format!("invoice submit {export} --columns amount=Balance --amounts decimal");
-    ctl(&test, &export, 1, &["may have deducted them"])?;
+    ctl(&test, &export, 1, &["has 50.00 EUR open"])?;
     let lines = "Nº 17,ana,8000,EUR\ncredited,ben,5000,EUR\nvoid,cy,100,EUR\nearly,di,900,EUR";
     ctl(&test, &submit(&test, lines)?, 0, &[])?;
 
     let open_amounts = format!("{export} --correct-attempted");
-    ctl(&test, &open_amounts, 1, &["a file with whole amounts"])?;
+    ctl(&test, &open_amounts, 0, &["unchanged  1"])?;
     let late_fee = submit(&test, "Nº 17,ana,8500,EUR")?;
     ctl(&test, &late_fee, 1, &["add --correct-attempted"])?;
     let late_fee = format!("{late_fee} --correct-attempted");

@@ -44,6 +44,7 @@ mod signals;
 mod slips;
 mod source;
 mod submit;
+mod submitted_lines;
 mod token;
 mod undo;
 mod watch;

@@ -7,22 +7,22 @@ use std::{
 };
 
 use billing_client::{Client, Failure, Rejection};
-use billing_explain::refusal::Currencies;
+use billing_explain::{refusal::Currencies, text::money};
 use billing_proto::v1::{self, submit_invoices_response::RefusedInvoice};
 use billing_sheets::{Anomalies, DuplicateGroup, InvoiceTerms, Skipped, Total, Totals};
 use billing_types::{Currency, InvoiceId, Money};
-use futures::{StreamExt, TryStreamExt};
 
 use super::{
     changed_ids::ChangedIds,
-    context::{CALLS_AT_ONCE, Context, zone_note},
+    context::{Context, zone_note},
     lines::{Input, RefusedLine, Reporter, broken_json, unreadable},
+    submitted_lines,
 };
 use crate::{
     args::{Format, Submit},
     cluster::Cluster,
     expected,
-    failure::{Exit, Problem, or_rejection},
+    failure::{Exit, Problem},
     invoices::{Broken, InvoiceLines, Invoices, Line, LineOutcome, Plan},
     output::{
         Card, InvoiceFacts, Json, Printer,
@@ -50,8 +50,8 @@ struct Report {
     /// Those of `submitted` that replaced an earlier version.
     corrected: u64,
     unchanged: u64,
-    /// By the cluster, for an id that a spreadsheet may have changed, or settled in the file while
-    /// the cluster would still charge the invoice.
+    /// By the cluster, for an id that a spreadsheet may have changed, for an open amount, or because
+    /// the file and the cluster disagree about whether the invoice is owed.
     refused: u64,
     /// Lines that are not an invoice.
     broken: u64,
@@ -303,7 +303,6 @@ pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Pr
         let sheet = proposal.sheet;
         return Box::pin(file(context, Submit { sheet, ..args })).await;
     }
-    let has_open_amounts = lines.deducts_payments();
     let terminal = streams.stderr_is_terminal;
     let clock = &*context.env.clock;
     let mut progress = Progress::new(streams.stderr, terminal, clock, None);
@@ -341,7 +340,6 @@ pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Pr
     let reporter = Reporter::new(name.clone(), progress, format);
     let mut submission = Submission::new((!dry_run).then_some(context.cluster), reporter);
     submission.correct_attempted = args.correct_attempted;
-    submission.has_open_amounts = has_open_amounts;
     for outcome in invoices {
         match outcome {
             Ok(LineOutcome::Invoice(line)) => {
@@ -360,13 +358,13 @@ pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Pr
             Ok(LineOutcome::Settled(skipped, invoice_id)) => {
                 submission
                     .add_settled(skipped.line, invoice_id, SkipCause::Settled)
-                    .await;
+                    .await?;
                 submission.skipped(skipped, format);
             }
             Ok(LineOutcome::NotInOpen(skipped, invoice_id)) => {
                 submission
                     .add_settled(skipped.line, invoice_id, SkipCause::NotInOpen)
-                    .await;
+                    .await?;
                 submission.skipped(skipped, format);
             }
             Err(error) => {
@@ -376,7 +374,7 @@ pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Pr
         }
     }
     submission.flush(last_line).await?;
-    submission.check_settled().await;
+    submission.check_settled().await?;
     let Submission {
         mut reporter,
         report,
@@ -438,14 +436,14 @@ pub async fn generated(mut context: Context<'_, '_>, plan: &Plan) -> Result<Exit
 }
 
 /// Why the file does not charge an invoice.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 enum SkipCause {
     Settled,
     NotInOpen,
 }
 
 impl SkipCause {
-    /// What the operator should do if the cluster would still charge the invoice. A status such as
+    /// What the operator should do if the invoice is still open in the cluster. A status such as
     /// `On hold` shows no payment: marking that invoice as paid would lose the debt.
     fn advice(self, invoice_id: &str) -> String {
         let id = id_argument(invoice_id);
@@ -453,9 +451,8 @@ impl SkipCause {
         match self {
             SkipCause::Settled => format!("{paid}, or cancel it"),
             SkipCause::NotInOpen => format!(
-                "its status is not in --open, which does not stop the charge: if the customer has \
-                 paid, {paid}; if nothing is owed, cancel it; add the status to --open only if \
-                 every row that has it is unpaid"
+                "its status is not in --open: if the customer has paid, {paid}; if nothing is \
+                 owed, cancel it; add the status to --open only if every row that has it is unpaid"
             ),
         }
     }
@@ -468,11 +465,9 @@ struct Submission<'a> {
     reporter: Reporter<'a>,
     report: Report,
     correct_attempted: bool,
-    /// The file's amounts may be what remains after payments and credits.
-    has_open_amounts: bool,
     batch: Vec<Line>,
-    /// The next skipped invoices to look up, with their lines. None: a dry run, or a look-up failed.
-    settled: Option<BTreeMap<String, (u64, SkipCause)>>,
+    /// The next skipped invoices to look up, with their lines.
+    settled: BTreeMap<String, (u64, SkipCause)>,
 }
 
 impl<'a> Submission<'a> {
@@ -485,9 +480,8 @@ impl<'a> Submission<'a> {
             cluster,
             reporter,
             correct_attempted: false,
-            has_open_amounts: false,
             batch: Vec::new(),
-            settled: cluster.map(|_| BTreeMap::new()),
+            settled: BTreeMap::new(),
         }
     }
 
@@ -501,46 +495,60 @@ impl<'a> Submission<'a> {
         }
     }
 
-    async fn add_settled(&mut self, line: u64, invoice_id: String, cause: SkipCause) {
-        if let Some(settled) = &mut self.settled
-            && InvoiceId::new(&invoice_id).is_ok()
-        {
-            settled.entry(invoice_id).or_insert((line, cause));
-            if settled.len() >= BATCH_INVOICES {
-                self.check_settled().await;
-            }
+    async fn add_settled(
+        &mut self,
+        line: u64,
+        invoice_id: String,
+        cause: SkipCause,
+    ) -> Result<(), Problem> {
+        if self.cluster.is_some() && InvoiceId::new(&invoice_id).is_ok() {
+            self.settled.entry(invoice_id).or_insert((line, cause));
+        }
+        if self.settled.len() < BATCH_INVOICES {
+            Ok(())
+        } else {
+            self.check_settled().await
         }
     }
 
-    /// Reports the skipped invoices that an earlier file submitted, and that a worker would charge.
-    async fn check_settled(&mut self) {
-        use v1::InvoiceStatus::{Cancelled, Paid};
-        let (Some(cluster), Some(lines)) = (self.cluster, self.settled.take()) else {
-            return;
+    /// Stops the skipped invoices that an earlier file submitted, and that are still open.
+    async fn check_settled(&mut self) -> Result<(), Problem> {
+        let lines = std::mem::take(&mut self.settled);
+        let Some(cluster) = self.cluster.filter(|_| !lines.is_empty()) else {
+            return Ok(());
         };
-        let is_open = |status| !matches!(status, Paid | Cancelled);
-        let open = match with_status(cluster, lines.keys().cloned().collect(), is_open).await {
-            Ok(open) => open,
-            Err(problem) => {
-                let text = "cannot read whether skipped invoices were submitted before";
-                return self
-                    .reporter
-                    .progress
-                    .say(&format!("{text}: {}\n", clean(&problem.what())));
+        let stopped = self.stop_settled(cluster, &lines).await;
+        stopped.map_err(|problem| self.stopped(problem, cluster.was_denied(), &[]))
+    }
+
+    /// Cancels each open invoice that the file calls paid or void. Where the file cannot decide
+    /// that, holds the invoice and refuses the line.
+    async fn stop_settled(
+        &mut self,
+        cluster: &Cluster,
+        lines: &BTreeMap<String, (u64, SkipCause)>,
+    ) -> Result<(), Problem> {
+        let client = cluster.client().await?;
+        let ids: Vec<_> = lines.keys().map(String::as_str).collect();
+        let states = read_invoices(&client, &ids).await?;
+        for ((id, &(line, cause)), state) in lines.iter().zip(states) {
+            if !submitted_lines::is_open(&state) {
+                continue;
             }
-        };
-        self.settled = Some(BTreeMap::new());
-        for invoice_id in open {
-            let (line, cause) = lines[&invoice_id];
+            if cause == SkipCause::Settled && submitted_lines::cancel(&client, &state).await? {
+                let text = format!("invoice {id} was submitted before, and is now cancelled");
+                self.reporter.line(line, &text);
+                continue;
+            }
+            let held = submitted_lines::hold(&client, &state).await?;
             self.refused(RefusedLine {
                 line,
-                reason: format!(
-                    "invoice {invoice_id} was submitted before, and can still be charged"
-                ),
-                next: cause.advice(&invoice_id),
-                invoice_id,
+                invoice_id: id.clone(),
+                reason: format!("invoice {id} was submitted before, and is still open; {held}"),
+                next: cause.advice(id),
             });
         }
+        Ok(())
     }
 
     fn broken(&mut self, broken: Broken) {
@@ -572,152 +580,166 @@ impl<'a> Submission<'a> {
         if batch.is_empty() {
             return Ok(());
         }
-        let Some(cluster) = self.cluster else {
-            self.report.submitted += batch.len() as u64;
+        if let Some(cluster) = self.cluster {
+            let numbers: Vec<_> = batch.iter().map(|line| line.number).collect();
+            self.submit(cluster, batch, &numbers).await?;
+        } else {
             for line in &batch {
-                add_to(&mut self.report.totals, &line.invoice);
-            }
-            self.reporter.progress.update(position, &self.report.text());
-            return Ok(());
-        };
-        let are_open: Vec<_> = batch.iter().map(|line| line.is_open_amount).collect();
-        let (numbers, invoices): (Vec<u64>, Vec<v1::Invoice>) = batch
-            .into_iter()
-            .map(|line| (line.number, line.invoice))
-            .unzip();
-        let client = cluster
-            .client()
-            .await
-            .map_err(|problem| self.stopped(problem, cluster.was_denied(), &numbers))?;
-        let answer = self.send(&client, &invoices, &are_open).await;
-        let denied = answer.as_ref().is_err_and(billing_client::is_denied);
-        let answer = answer.map_err(|failure| self.stopped(failure.into(), denied, &numbers))?;
-        self.report.submitted += answer.submitted;
-        self.report.corrected += answer.corrected;
-        self.report.unchanged += answer.unchanged;
-        let refused: BTreeSet<_> = answer
-            .refused
-            .iter()
-            .map(|refused| refused.position)
-            .collect();
-        for (position, invoice) in (0..).zip(&invoices) {
-            if !refused.contains(&position) {
-                add_to(&mut self.report.totals, invoice);
-            }
-        }
-        let recorded = recorded_currencies(&client, &answer.refused).await;
-        for refused in answer.refused {
-            let position = usize::try_from(refused.position).ok();
-            let line = position.and_then(|position| numbers.get(position)).copied();
-            let sent = position.and_then(|position| invoices.get(position));
-            let currencies = Currencies {
-                recorded: recorded.get(&refused.invoice_id).map_or("", String::as_str),
-                presented: sent.map_or("", |sent| &sent.currency),
-            };
-            let with_flag = self.correct_attempted;
-            self.refused(refused_line(
-                line.unwrap_or_default(),
-                refused,
-                currencies,
-                with_flag,
-            ));
-        }
-        let is_cancelled = |status| status == v1::InvoiceStatus::Cancelled;
-        match with_status(cluster, answer.corrected_invoice_ids, is_cancelled).await {
-            Ok(ids) => {
-                for invoice_id in ids {
-                    let nth = invoices.iter().position(|sent| sent.invoice_id == invoice_id);
-                    self.still_cancelled(nth.map(|nth| numbers[nth]), invoice_id);
+                if line.is_open_amount {
+                    self.refused(open_amount_refusal(line));
+                } else {
+                    self.report.submitted += 1;
+                    add_to(&mut self.report.totals, &line.invoice);
                 }
             }
-            // The invoices are submitted: a failed read must not look as if they were not.
-            Err(problem) => self.reporter.progress.say(&format!(
-                "cannot read whether corrected invoices are still CANCELLED: {}; see billingctl invoice list --status CANCELLED\n",
-                clean(&problem.what())
-            )),
         }
         let text = self.report.text();
         self.reporter.progress.update(position, &text);
         Ok(())
     }
 
-    /// A file with open amounts shows 50 for a debt of 80 with a transfer of 30. If the ledger has
-    /// that transfer too, only 20 would be charged. So such a file states no debt that has entries.
-    /// `are_open` marks the amounts for which the ledger must ask about an older entry that it gets later.
+    /// Submits the lines with whole amounts, and compares each line with its invoice unless all of
+    /// them are new. `numbers` are those of the lines.
+    async fn submit(
+        &mut self,
+        cluster: &Cluster,
+        batch: Vec<Line>,
+        numbers: &[u64],
+    ) -> Result<(), Problem> {
+        let (open, whole): (Vec<_>, Vec<_>) =
+            batch.into_iter().partition(|line| line.is_open_amount);
+        let client = cluster
+            .client()
+            .await
+            .map_err(|problem| self.stopped(problem, cluster.was_denied(), numbers))?;
+        let answer = self.send(&client, &whole).await;
+        let denied = answer.as_ref().is_err_and(billing_client::is_denied);
+        let answer = answer.map_err(|failure| self.stopped(failure.into(), denied, numbers))?;
+        self.report.submitted += answer.submitted;
+        self.report.corrected += answer.corrected;
+        self.report.unchanged += answer.unchanged;
+        let compared = async {
+            self.compare_whole(&client, &whole, answer).await?;
+            self.compare_open(&client, &open).await
+        };
+        let compared = compared.await;
+        compared.map_err(|problem| self.stopped(problem, cluster.was_denied(), &[]))
+    }
+
+    /// Reports the ledger's answer about each line. Holds an invoice whose lower amount the ledger
+    /// has refused, and releases one whose line it has taken.
+    async fn compare_whole(
+        &mut self,
+        client: &Client,
+        lines: &[Line],
+        answer: v1::SubmitInvoicesResponse,
+    ) -> Result<(), Problem> {
+        let are_new = answer.unchanged + answer.corrected == 0 && answer.refused.is_empty();
+        let states = if are_new {
+            vec![InvoiceFacts::default(); lines.len()]
+        } else {
+            read_invoices(client, &invoice_ids(lines)).await?
+        };
+        let mut refusals: BTreeMap<_, _> = answer
+            .refused
+            .into_iter()
+            .map(|refused| (refused.position, refused))
+            .collect();
+        let corrected: BTreeSet<_> = answer.corrected_invoice_ids.into_iter().collect();
+        for ((position, line), state) in (0..).zip(lines).zip(states) {
+            let id = &line.invoice.invoice_id;
+            if let Some(refused) = refusals.remove(&position) {
+                let currencies = Currencies {
+                    recorded: state.currency_code(),
+                    presented: &line.invoice.currency,
+                };
+                let mut refused =
+                    refused_line(line.number, refused, currencies, self.correct_attempted);
+                let is_lower = line.invoice.amount_minor < state.amount_minor();
+                if is_lower && submitted_lines::is_open(&state) {
+                    let held = submitted_lines::hold(client, &state).await?;
+                    refused.reason = format!("{}; {held}", refused.reason);
+                }
+                self.refused(refused);
+                continue;
+            }
+            let is_cancelled = state.api_status() == v1::InvoiceStatus::Cancelled;
+            if !corrected.contains(id)
+                && submitted_lines::is_cancelled_by_file(client, &state).await?
+            {
+                self.report.unchanged = self.report.unchanged.saturating_sub(1);
+                self.refused(reopened_refusal(line));
+                continue;
+            }
+            add_to(&mut self.report.totals, &line.invoice);
+            if is_cancelled && corrected.contains(id) {
+                self.still_cancelled(line.number, id.clone());
+            }
+            submitted_lines::release(client, &state).await?;
+        }
+        Ok(())
+    }
+
+    /// Refuses each line with an open amount, unless the ledger has exactly that amount due. Holds
+    /// an invoice that has more due.
+    ///
+    /// For example, a file shows 50 of 80 as open. If 50 became the debt, a person who records the
+    /// transfer of 30 afterwards would leave only 20 to charge.
+    async fn compare_open(&mut self, client: &Client, lines: &[Line]) -> Result<(), Problem> {
+        let states = read_invoices(client, &invoice_ids(lines)).await?;
+        for (line, state) in lines.iter().zip(states) {
+            let invoice = &line.invoice;
+            let is_same_debt = state.customer_id() == invoice.customer_id
+                && state.currency_code() == invoice.currency;
+            if is_same_debt && state.open_minor() == invoice.amount_minor {
+                self.report.unchanged += 1;
+                add_to(&mut self.report.totals, invoice);
+                submitted_lines::release(client, &state).await?;
+                continue;
+            }
+            let mut refused = open_amount_refusal(line);
+            if submitted_lines::is_open(&state) && state.open_minor() > invoice.amount_minor {
+                let held = submitted_lines::hold(client, &state).await?;
+                refused.reason = format!("{}; {held}", refused.reason);
+            }
+            self.refused(refused);
+        }
+        Ok(())
+    }
+
     async fn send(
         &self,
         client: &Client,
-        invoices: &[v1::Invoice],
-        are_open: &[bool],
+        lines: &[Line],
     ) -> Result<v1::SubmitInvoicesResponse, Failure> {
-        let ids: Vec<_> = invoices
-            .iter()
-            .map(|invoice| invoice.invoice_id.as_str())
-            .collect();
-        let known = if self.has_open_amounts || self.correct_attempted {
-            client.get_balances(&ids, false).await?
-        } else {
-            vec![None; ids.len()]
-        };
-        let marks_open = are_open.contains(&true);
+        if lines.is_empty() {
+            return Ok(v1::SubmitInvoicesResponse::default());
+        }
+        let invoices: Vec<_> = lines.iter().map(|line| line.invoice.clone()).collect();
+        if !self.correct_attempted {
+            return client.submit_or_correct_invoices(invoices).await;
+        }
+        let states = read_invoices(client, &invoice_ids(lines)).await?;
         let mut request = v1::StateDebtsRequest::default();
-        let mut positions = Vec::new();
-        let mut withheld = Vec::new();
-        for ((position, invoice), known) in (0..).zip(invoices).zip(known) {
-            let known = InvoiceFacts::from(known.unwrap_or_default());
-            let has_early_entries =
-                known.awaits_debt() && known.standing_entries().any(|entry| !entry.own);
-            if self.has_open_amounts && has_early_entries {
-                let invoice_id = invoice.invoice_id.clone();
-                let reason = format!(
-                    "entries wait for invoice {invoice_id}, and this file may have deducted them \
-                     already: submit it from a file with whole amounts and no open ones"
-                );
-                withheld.push(RefusedInvoice {
-                    invoice_id,
-                    reason,
-                    rejection: None,
-                    position,
-                });
-                continue;
-            }
-            let mut statement = v1::DebtStatement::new(invoice.clone(), v1::Owner::Operator);
-            let may_deduct_entries = self.has_open_amounts && !known.entries.is_empty();
-            statement.correct_attempted = self.correct_attempted && !may_deduct_entries;
+        for (invoice, known) in invoices.into_iter().zip(states) {
+            let mut statement = v1::DebtStatement::new(invoice, v1::Owner::Operator);
+            statement.correct_attempted = true;
             // Only for own charges does the ledger know each payment that may still be running.
-            if statement.correct_attempted && known.has_own_charges() {
+            if known.has_own_charges() {
                 statement.former_customer_id = known.customer_id().to_owned();
             }
-            statement.is_open_amount = marks_open && are_open[position as usize];
             request.statements.push(statement);
-            positions.push(position);
         }
-        let mut answer = if self.correct_attempted || marks_open {
-            client.state_debts(request).await?
-        } else {
-            let invoices = request
-                .statements
-                .into_iter()
-                .filter_map(|statement| statement.invoice);
-            client
-                .submit_or_correct_invoices(invoices.collect::<Vec<_>>())
-                .await?
-        };
-        for refused in &mut answer.refused {
-            let position = positions.get(refused.position as usize);
-            refused.position = position.copied().unwrap_or(u64::MAX);
-        }
-        answer.refused.extend(withheld);
-        Ok(answer)
+        client.state_debts(request).await
     }
 
     /// A correction does not undo a cancellation. Only `invoice requeue` does.
-    fn still_cancelled(&mut self, line: Option<u64>, invoice_id: String) {
+    fn still_cancelled(&mut self, line: u64, invoice_id: String) {
         let text = format!(
             "invoice {invoice_id} is corrected and stays CANCELLED; to charge it: billingctl invoice requeue {} --reason TEXT",
             id_argument(&invoice_id)
         );
-        self.reporter.line(line.unwrap_or_default(), &text);
+        self.reporter.line(line, &text);
         if self.report.still_cancelled.len() < LINES_KEPT_MAX {
             self.report.still_cancelled.push(invoice_id);
         }
@@ -765,27 +787,56 @@ impl<'a> Submission<'a> {
     }
 }
 
-/// Reads the currencies of the invoices that were submitted otherwise before, by invoice id. A
-/// failed read returns none: the refusals then show minor units, and the submission goes on.
-async fn recorded_currencies(
-    client: &Client,
-    refused: &[RefusedInvoice],
-) -> BTreeMap<String, String> {
-    let is_conflict = |refused: &&RefusedInvoice| {
-        let rejection = refused.rejection.clone().map(Rejection::try_from);
-        matches!(rejection, Some(Ok(Rejection::SubmittedOtherwise { .. })))
-    };
-    let ids: Vec<_> = refused
+fn invoice_ids(lines: &[Line]) -> Vec<&str> {
+    lines
         .iter()
-        .filter(is_conflict)
-        .map(|refused| refused.invoice_id.as_str())
-        .collect();
-    let states = client.get_balances(&ids, false).await.unwrap_or_default();
-    states
-        .into_iter()
-        .filter_map(|state| state?.invoice?.invoice)
-        .map(|invoice| (invoice.invoice_id, invoice.currency))
+        .map(|line| line.invoice.invoice_id.as_str())
         .collect()
+}
+
+/// Reads the invoices in the order of their ids. An unknown id has empty facts.
+async fn read_invoices(client: &Client, ids: &[&str]) -> Result<Vec<InvoiceFacts>, Failure> {
+    let states = client.get_balances(ids, false).await?;
+    Ok(states
+        .into_iter()
+        .map(|state| InvoiceFacts::from(state.unwrap_or_default()))
+        .collect())
+}
+
+fn open_amount_refusal(line: &Line) -> RefusedLine {
+    let invoice_id = line.invoice.invoice_id.clone();
+    let open = money(
+        line.invoice.amount_minor.unsigned_abs().into(),
+        &line.invoice.currency,
+    );
+    RefusedLine {
+        line: line.number,
+        reason: format!(
+            "invoice {invoice_id} has {open} open, and its line does not show that this is its total"
+        ),
+        next: format!(
+            "record each payment with billingctl invoice paid {} --reference TEXT --amount AMOUNT \
+             --even-if-unknown, and then submit its total from a file that has only a column \
+             \"Total\"",
+            quoted(&invoice_id)
+        ),
+        invoice_id,
+    }
+}
+
+fn reopened_refusal(line: &Line) -> RefusedLine {
+    let invoice_id = line.invoice.invoice_id.clone();
+    RefusedLine {
+        line: line.number,
+        reason: format!(
+            "invoice {invoice_id} is CANCELLED, because an earlier file showed it as paid or void"
+        ),
+        next: format!(
+            "only if it is owed: billingctl invoice requeue {} --reason TEXT",
+            quoted(&invoice_id)
+        ),
+        invoice_id,
+    }
 }
 
 fn refused_line(
@@ -812,32 +863,6 @@ fn refused_line(
         reason: what,
         next,
     }
-}
-
-/// Those of these invoices that were submitted and have a wanted status.
-async fn with_status(
-    cluster: &Cluster,
-    invoice_ids: Vec<String>,
-    is_wanted: fn(v1::InvoiceStatus) -> bool,
-) -> Result<Vec<String>, Problem> {
-    let read = |invoice_id: String| async move {
-        let client = cluster.client().await?;
-        // The cluster rejects the read of an invoice that it does not know.
-        let state = or_rejection(client.get_invoice(&invoice_id, false).await)?;
-        let found = state.is_ok_and(|state| {
-            is_wanted(state.status())
-                && state
-                    .invoice
-                    .is_some_and(|invoice| !invoice.customer_id.is_empty())
-        });
-        Ok::<_, Problem>(found.then_some(invoice_id))
-    };
-    let found: Vec<Option<String>> = futures::stream::iter(invoice_ids)
-        .map(read)
-        .buffered(CALLS_AT_ONCE)
-        .try_collect()
-        .await?;
-    Ok(found.into_iter().flatten().collect())
 }
 
 #[test]

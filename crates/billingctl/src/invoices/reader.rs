@@ -206,11 +206,6 @@ impl<R: Read> InvoiceLines<R> {
         self.notation.depends_on_zone
     }
 
-    /// See [`Settlement::deducts_payments`].
-    pub fn deducts_payments(&self) -> bool {
-        self.settlement.deducts_payments()
-    }
-
     /// Whether a cell with spaces or accents may be a label such as `Summe März 2026` or
     /// `Carried over`. Read as an id, a total of 130 below invoices of 80 and 50 would take 260.
     fn may_be_label(&self, id: &str) -> bool {

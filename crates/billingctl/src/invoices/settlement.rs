@@ -446,9 +446,10 @@ impl Settlement {
         let is_deducted = open.is_some_and(|open| evidence.total.is_none_or(|total| open < total));
         if is_one_of(PARTLY_PAID, status) && !is_deducted {
             let status = quoted(status);
-            return Err(
-                format!("status is {status}: enter the open amount and clear the status").into(),
-            );
+            return Err(format!(
+                "status is {status}: record its payments in billingd, and clear the status"
+            )
+            .into());
         }
         if let Some(cell) = evidence.payment {
             let says_partial = is_one_of(PARTLY_PAID, status) || is_one_of(PARTLY_PAID, cell.text);

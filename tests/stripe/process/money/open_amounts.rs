@@ -1,70 +1,89 @@
-//! An export may have a payment deducted that billingd then finds at the provider.
+//! A later export shows a submitted invoice as paid, partly paid or on hold. Each is for 80.00 EUR.
 
 use anyhow::Result;
 use billing_testkit::harness::steps::billingctl;
 
 use crate::common::TestBed;
 
-#[tokio::test]
-#[ignore = "long"]
-async fn an_open_amount_waits_for_its_total_if_an_older_payment_exists() -> Result<()> {
-    let test = TestBed::start(&["--create-payers", "all"]).await?;
-    let payers = test.write_payers(&["ana,cus_ana,pm_card_visa"])?;
-    for id in ["deducted", "whole"] {
-        let form = format!(
-            "amount=3000&currency=eur&customer=cus_ana&payment_method=pm_card_visa&confirm=true&metadata[invoice_id]={id}"
-        );
-        test.provider
-            .call("POST /v1/payment_intents", &form)
-            .await?;
-    }
+/// Submits lines with an id, a total, the open amount and a status.
+async fn submit(test: &TestBed, lines: &str, flags: &str, code: i32, words: &[&str]) -> Result<()> {
+    let lines: String = lines
+        .lines()
+        .flat_map(|line| ["ana,", line, "\n"])
+        .collect();
     let export = test.write(
         "export.csv",
-        "Invoice,Customer,Total,Amount Paid,Currency\n\
-         deducted,ana,80.00,30.00,EUR\nwhole,ana,80.00,0.00,EUR\ncash,ana,80.00,30.00,EUR\n",
+        &format!("Customer,Invoice,Total,Balance,Status\n{lines}"),
     )?;
-    let columns = "invoice_id=Invoice,customer_id=Customer,amount=Total,currency=Currency";
-    let submit = format!("invoice submit {export} --amounts decimal --columns {columns}");
-    let charge = format!("--until-empty --patience 30s --payers {payers}");
-    // The same file again answers nothing.
-    for line in [submit.clone(), format!("{submit} --correct-attempted")] {
-        billingctl(&test.cluster, &line, 0, &[]).await?;
-        test.worker(&charge)?;
-        test.expect_balances(&["deducted REVIEW due=2000", "whole PAID", "cash PAID"])
-            .await?;
-    }
-    let words = ["gave an open amount", "--correct-attempted"];
-    billingctl(&test.cluster, "invoice explain deducted", 0, &words).await?;
+    let line = format!(
+        "invoice submit {export} --amounts decimal --currency EUR \
+         --columns invoice_id=Invoice,customer_id=Customer,amount=Total {flags}"
+    );
+    billingctl(&test.cluster, &line, code, words)
+        .await
+        .map(drop)
+}
 
-    let total = test.write(
-        "total.csv",
-        "invoice_id,customer_id,amount_minor,currency\ndeducted,ana,8000,EUR\n",
-    )?;
-    let correct = format!("invoice submit {total} --correct-attempted");
-    billingctl(&test.cluster, &correct, 0, &[]).await?;
-    test.worker(&charge)?.expect(0, &[])?;
-    let books = test.provider.books().await?.invoices;
-    for (id, taken) in [("deducted", 8000), ("whole", 8000), ("cash", 5000)] {
-        let sum: u64 = books[id].iter().map(|charge| charge.1).sum();
-        assert_eq!(sum, taken, "{id}");
+async fn operate(test: &TestBed, line: &str) -> Result<()> {
+    billingctl(&test.cluster, line, 0, &[]).await.map(drop)
+}
+
+/// Runs a worker, and returns all amounts that the provider has taken.
+async fn charged(test: &TestBed) -> Result<Vec<u64>> {
+    test.charge_all(&[], &[]).await?;
+    test.amounts().await
+}
+
+#[tokio::test]
+async fn an_open_amount_never_becomes_the_debt() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    let partly_paid = "inv,80.00,50.00,Open";
+    for flags in ["--dry-run", ""] {
+        submit(&test, partly_paid, flags, 1, &["has 50.00 EUR open"]).await?;
     }
+    let undated = "invoice paid inv --reference t1 --amount 30.00EUR --even-if-unknown";
+    operate(&test, undated).await?;
+    submit(&test, "inv,80.00,80.00,Open", "", 0, &[]).await?;
+    // The ledger now agrees with the export.
+    submit(&test, partly_paid, "", 0, &[]).await?;
+    assert_eq!(charged(&test).await?, [5000]);
     Ok(())
 }
 
 #[tokio::test]
-#[ignore = "long"]
-async fn an_amount_that_is_called_partly_paid_is_an_open_amount() -> Result<()> {
-    let test = TestBed::start(&["--create-payers", "all"]).await?;
-    let payers = test.write_payers(&["ana,cus_ana,pm_card_visa"])?;
-    let form = "amount=3000&currency=eur&customer=cus_ana&payment_method=pm_card_visa&confirm=true&metadata[invoice_id]=inv";
-    test.provider.call("POST /v1/payment_intents", form).await?;
-    let export = test.write(
-        "export.csv",
-        "Invoice,Customer,Amount,Balance,Status,Currency\ninv,ana,50.00,50.00,Partially paid,EUR\n",
-    )?;
-    let columns = "invoice_id=Invoice,customer_id=Customer,amount=Balance";
-    let submit = format!("invoice submit {export} --amounts decimal --columns {columns}");
-    billingctl(&test.cluster, &submit, 0, &[]).await?;
-    test.worker(&format!("--until-empty --patience 30s --payers {payers}"))?;
-    test.expect_balances(&["inv REVIEW due=2000"]).await
+async fn a_line_that_is_paid_now_cancels_its_invoice_until_a_person_requeues_it() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    let open = "inv,80.00,80.00,Open";
+    submit(&test, open, "", 0, &[]).await?;
+    submit(&test, "inv,80.00,0.00,Paid", "", 0, &["is now cancelled"]).await?;
+    submit(&test, open, "", 1, &["an earlier file showed it as paid"]).await?;
+    assert!(charged(&test).await?.is_empty());
+    operate(&test, "invoice requeue inv --reason returned").await?;
+    submit(&test, open, "", 0, &[]).await?;
+    assert_eq!(charged(&test).await?, [8000]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_line_that_asks_for_less_holds_its_invoice_until_both_agree() -> Result<()> {
+    const HELD: &[&str] = &["no new charge begins"];
+    let test = TestBed::start(&[]).await?;
+    let all = "a,80.00,80.00,Open\nb,80.00,80.00,Open\nc,80.00,80.00,Open\nd,80.00,80.00,Open";
+    submit(&test, all, "", 0, &[]).await?;
+    submit(&test, "a,80.00,50.00,Open", "", 1, HELD).await?;
+    submit(&test, "b,80.00,80.00,Disputed", "--open Open", 1, HELD).await?;
+    // Once an invoice has an entry, only --correct-attempted lowers it.
+    operate(&test, "invoice paid c --reference t1 --amount 10.00EUR").await?;
+    submit(&test, "c,70.00,70.00,Open", "", 1, HELD).await?;
+    // The ledger takes no cancellation from a file after a person has undone one.
+    operate(&test, "invoice cancel d --reason mistake").await?;
+    operate(&test, "invoice undo d --yes").await?;
+    submit(&test, "d,80.00,0.00,Paid", "", 1, HELD).await?;
+    assert!(charged(&test).await?.is_empty());
+
+    operate(&test, "invoice paid a --reference t2 --amount 30.00EUR").await?;
+    submit(&test, "a,80.00,50.00,Open\nb,80.00,80.00,Open", "", 0, &[]).await?;
+    submit(&test, "c,70.00,70.00,Open", "--correct-attempted", 0, &[]).await?;
+    assert_eq!(charged(&test).await?, [5000, 8000, 6000]);
+    Ok(())
 }

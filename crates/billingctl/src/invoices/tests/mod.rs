@@ -355,7 +355,7 @@ fn a_doubt_about_the_file_names_its_cause() {
            x          | --columns due_at=y             | names "y" for due_at, but
            x          | --columns date=x               | takes one of invoice_id,
            x          | --columns amount=customer_id   | for two columns
-           status & a,c,1,EUR,Partially paid |         | enter the open amount
+           status & a,c,1,EUR,Partially paid |         | record its payments
            status & a,c,1,EUR,paid | --columns status= | 2: a c 1"#,
     );
 }
@@ -379,15 +379,11 @@ fn only_an_open_status_is_submitted() {
     for status in ["Paid in Full", "uncollectible", "Deleted", "Written off"] {
         assert!(read(file(status), "").is_empty(), "{status}");
     }
-    check(
-        file("Overdue (partially paid)"),
-        "",
-        "enter the open amount",
-    );
+    check(file("Overdue (partially paid)"), "", "record its payments");
     check(file("On hold"), "", "pass --open STATUS,...");
     check(file("On hold"), "--open on_hold", "2: a c 1");
     check(file("Overdue 12 days"), "--open overdue_5_days", "2: a c 1");
-    check(file("Partial"), "--open partial", "enter the open amount");
+    check(file("Partial"), "--open partial", "record its payments");
     check(file(""), "--open open", "status is empty");
     check(file(""), "--open open,", "2: a c 1");
     for status in ["Failed", "Completed", "-1"] {
