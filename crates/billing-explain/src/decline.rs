@@ -2,7 +2,7 @@
 //! message for a decline is written for the cardholder.
 
 use billing_proto::v1::UnpaidCause;
-use billing_types::DeclineCode;
+use billing_types::{DeclineCode, InvoiceStatus};
 
 use crate::audience::Audience;
 use crate::facts::InvoiceFacts;
@@ -72,6 +72,20 @@ pub fn remedy(state: &InvoiceFacts) -> Option<Remedy> {
         UnpaidCause::AuthenticationNeeded => Remedy::PayNow,
         _ => meaning(code).1,
     })
+}
+
+/// Whether a plain retry would send the payment method that the application has named, although
+/// its decline has ended the invoice and would only repeat.
+pub fn retry_repeats_decline(state: &InvoiceFacts) -> bool {
+    let is_declined = state.order.iter().any(|order| {
+        order
+            .declines
+            .iter()
+            .any(|decline| decline.is_final && order.method.as_ref() == Some(&decline.method))
+    });
+    is_declined
+        && state.status == Some(InvoiceStatus::Failed)
+        && matches!(remedy(state), Some(Remedy::OtherMethod | Remedy::PayNow))
 }
 
 /// Returns the newest decline as a sentence with its code: `The card has expired (expired_card).`

@@ -68,6 +68,7 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
                 return bulk::run(context, &selection, action, Duration::ZERO).await;
             };
             let client = context.cluster.client().await?;
+            retry::refuse_declined_methods(&client, std::slice::from_ref(&invoice_id)).await?;
             let now = client.requeue_invoice(&invoice_id, &reason.reason).await?;
             context.print(invoice::changed(invoice_id, now))
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use billing_client::{Client, Failure, Rejection};
 use billing_explain::balance::DEFAULT_METHOD;
+use billing_explain::decline::retry_repeats_decline;
 use billing_explain::facts::InvoiceFacts;
 use billing_proto::v1::InvoiceStatus;
 use billing_sheets::Totals;
@@ -24,6 +25,10 @@ use crate::{
     refusal::explained,
     text::{counted, counted_was, id_argument},
 };
+
+/// What an operator does instead of a retry that would repeat a final decline.
+const USE_OTHER_METHOD: &str = "make a new method the customer's default and run billingctl \
+    invoice retry --default-method, or let the application charge another method or offer pay-now";
 
 /// One of several invoices.
 struct Retried {
@@ -75,6 +80,9 @@ pub async fn run(mut context: Context<'_, '_>, retry: Retry) -> Result<Exit, Pro
     } = retry;
     let client = context.cluster.client().await?;
     let reason = reason.unwrap_or_default();
+    if !default_method {
+        refuse_declined_methods(&client, &invoice_ids).await?;
+    }
     say_methods(&mut context, &client, &invoice_ids, default_method).await;
     if let [invoice_id] = invoice_ids.as_slice() {
         let now = retry_one(&client, invoice_id, &reason, default_method).await?;
@@ -92,7 +100,7 @@ pub async fn run(mut context: Context<'_, '_>, retry: Retry) -> Result<Exit, Pro
     ] {
         if wanted.is_none_or(|wanted| InvoiceStatus::from(wanted) == status) {
             let before = found.invoice_ids.len();
-            find(&client, status, &customer, &mut found).await?;
+            find(&client, status, &customer, default_method, &mut found).await?;
             counts.push(format!("{} {name}", found.invoice_ids.len() - before));
         }
     }
@@ -102,10 +110,17 @@ pub async fn run(mut context: Context<'_, '_>, retry: Retry) -> Result<Exit, Pro
         struck,
         just_corrected,
         maybe_paid,
+        declined_for_good,
     } = found;
+    if declined_for_good > 0 {
+        context.say(&format!(
+            "skipped {} whose named payment method is declined for good; {USE_OTHER_METHOD}",
+            counted(declined_for_good, "invoice")
+        ));
+    }
     if maybe_paid > 0 {
         context.say(&format!(
-            "skipped {} whose customer has paid the amount due without naming an invoice; to charge one anyway, pass its id",
+            "skipped {} with a payment in question; to charge one anyway, pass its id",
             counted(maybe_paid, "invoice")
         ));
     }
@@ -132,6 +147,37 @@ pub async fn run(mut context: Context<'_, '_>, retry: Retry) -> Result<Exit, Pro
     retry_all(context, invoice_ids, &reason, default_method).await
 }
 
+/// Fails if a plain retry of one of these invoices would repeat a final decline.
+pub async fn refuse_declined_methods(
+    client: &Client,
+    invoice_ids: &[String],
+) -> Result<(), Problem> {
+    let states = client.get_balances(&valid_ids(invoice_ids), false).await?;
+    let declined = states
+        .into_iter()
+        .flatten()
+        .map(InvoiceFacts::from)
+        .find(retry_repeats_decline);
+    let Some(state) = declined else {
+        return Ok(());
+    };
+    let what = format!(
+        "invoice {} would be charged with {}, and that method is declined for good",
+        state.invoice_id(),
+        state.retry_method()
+    );
+    Err(Problem::refused(what, USE_OTHER_METHOD))
+}
+
+/// Leaves out each wrong id. The retry refuses it, and goes on with the others.
+fn valid_ids(invoice_ids: &[String]) -> Vec<&str> {
+    invoice_ids
+        .iter()
+        .map(String::as_str)
+        .filter(|id| InvoiceId::new(id).is_ok())
+        .collect()
+}
+
 async fn retry_one(
     client: &Client,
     invoice_id: &str,
@@ -153,13 +199,7 @@ async fn say_methods(
     invoice_ids: &[String],
     default_method: bool,
 ) {
-    // The retry refuses a wrong id, and goes on with the others.
-    let ids: Vec<_> = invoice_ids
-        .iter()
-        .map(String::as_str)
-        .filter(|id| InvoiceId::new(id).is_ok())
-        .collect();
-    let Ok(states) = client.get_balances(&ids, false).await else {
+    let Ok(states) = client.get_balances(&valid_ids(invoice_ids), false).await else {
         context.say("the payment methods could not be read");
         return;
     };
@@ -217,14 +257,17 @@ struct MatchingInvoices {
     struck: u64,
     /// How many were skipped in the hour after an undo or a correction.
     just_corrected: u64,
-    /// How many were skipped because a payment without an invoice id may have paid them.
+    /// How many were skipped because a worker asks whether a payment has paid them.
     maybe_paid: u64,
+    /// How many were skipped because a plain retry would repeat a final decline.
+    declined_for_good: u64,
 }
 
 async fn find(
     client: &Client,
     status: InvoiceStatus,
     customer_id: &str,
+    default_method: bool,
     found: &mut MatchingInvoices,
 ) -> Result<(), Problem> {
     let mut request = list_request(status, false);
@@ -237,8 +280,10 @@ async fn find(
             // charge.
         } else if state.deferral().is_some() {
             // Its customer has promised the money, so only a retry by id schedules a charge.
-        } else if !state.unnamed_payments().is_empty() {
+        } else if !state.payments_in_question().is_empty() {
             found.maybe_paid += 1;
+        } else if !default_method && retry_repeats_decline(&state) {
+            found.declined_for_good += 1;
         } else if failed && state.lost_a_payment() {
             found.struck += 1;
         } else if state.grace_ms() > 0 {
