@@ -134,13 +134,15 @@ impl InvoiceFacts {
         self.open_minor() + self.sums().gap.cast_signed()
     }
 
-    /// Returns when the newest payment or transfer was made. `None`: there is none, or an earlier
-    /// release recorded it.
+    /// Returns when the newest payment or transfer was made. A typed day stays that day: if it has
+    /// begun on another day in UTC, this is its midnight in UTC. `None`: there is no payment, or an
+    /// earlier release recorded it.
     pub fn payment_date(&self) -> Option<Timestamp> {
-        self.receipts()
-            .filter_map(|entry| entry.at)
-            .max()
-            .map(timestamp)
+        let at = self.receipts().filter_map(|entry| entry.at).max()?;
+        match self.payment_day() {
+            Some(day) if day != Day::of(at) => format!("{day}T00:00:00Z").parse().ok(),
+            Some(_) | None => Some(timestamp(at)),
+        }
     }
 
     /// Returns the day that a person has typed for [`InvoiceFacts::payment_date`].

@@ -6,7 +6,7 @@ use billing_proto::{
     convert::timestamp,
     v1::{self, GetInvoiceResponse, InvoiceStatus},
 };
-use billing_types::{Balance, BooksView, PaymentLine, RowReading, RowTotal, WallTime};
+use billing_types::{Balance, BooksView, Day, PaymentLine, RowReading, RowTotal, WallTime};
 use jiff::tz::TimeZone;
 use prost_types::Timestamp;
 
@@ -798,8 +798,13 @@ pub fn balance_cells(
         .entries
         .iter()
         .map(|entry| {
-            let date = entry.at.map(|at| local(at.0, &TimeZone::UTC));
-            let line = entry_line(entry, date.unwrap_or_default(), csv_remarks(entry));
+            let date = match entry.at {
+                Some(at) if entry.day.is_none_or(|day| day == Day::of(at)) => {
+                    local(at.0, &TimeZone::UTC)
+                }
+                Some(_) | None => entry_date(entry, &TimeZone::UTC),
+            };
+            let line = entry_line(entry, date, csv_remarks(entry));
             format!("{} {line}", kind_name(entry.kind))
         })
         .collect();

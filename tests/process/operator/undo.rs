@@ -217,12 +217,14 @@ async fn a_typed_day_is_that_day_in_every_time_zone() -> Result<()> {
     let paid = format!("invoice paid a --reference t1 --date 2020-12-01 {berlin}");
     ctl(&test, &paid, 0, &[])?;
     let state = json(&test, "invoice get a")?;
-    assert_eq!(state["payment_date"], "2020-11-30T23:00:00Z");
+    assert_eq!(state["payment_date"], "2020-12-01T00:00:00Z");
     assert_eq!(state["payment_day"], "2020-12-01");
     assert_eq!(state["balance"]["entries"][0]["day"], "2020-12-01");
     ctl(&test, "invoice get a", 0, &["t1, 80.00 EUR, 2020-12-01\n"])?;
     let december = "invoice list --payment-since 2020-12 --payment-before 2021-01 -o csv";
     ctl(&test, december, 0, &[",2020-12-01,,,,\n"])?;
+    let exported = ctl(&test, december, 0, &[",2020-12-01T00:00:00Z,"])?;
+    assert!(!exported.contains("2020-11-30"), "{exported}");
     let correct = format!("invoice correct a --reference t1 --date 2020-11-01 {berlin}");
     ctl(&test, &correct, 0, &[])?;
     assert_eq!(json(&test, "invoice get a")?["payment_day"], "2020-11-01");
