@@ -27,6 +27,7 @@ const TYPE_AT: usize = 4;
 const ERROR_AT: usize = 16;
 const STATE_AT: usize = 17;
 const UID_AT: usize = 80;
+const INODE_AT: usize = 84;
 
 /// Returns the TCP state and the owner of the socket at `local` that would get a packet from
 /// `remote`. That is a listener if no such connection exists. Never blocks, because the kernel
@@ -43,6 +44,10 @@ pub(crate) fn find(local: SocketAddr, remote: SocketAddr) -> io::Result<(u8, u32
     let length = kernel.read(&mut reply)?;
     match u16::from_ne_bytes(field(&reply, TYPE_AT)) {
         SOCK_DIAG_BY_FAMILY if length == REPLY_BYTES => {
+            // No process has such a socket open, and the kernel may then name root as its owner.
+            if u32::from_ne_bytes(field(&reply, INODE_AT)) == 0 {
+                return Err(io::ErrorKind::NotFound.into());
+            }
             Ok((reply[STATE_AT], u32::from_ne_bytes(field(&reply, UID_AT))))
         }
         NLMSG_ERROR => {

@@ -52,10 +52,11 @@ impl TcpEnd {
     /// Returns the owner in a line of `/proc/net/tcp` or `tcp6`, if the line is about this socket.
     fn owner_in(self, line: &str) -> Option<u32> {
         let fields: Vec<&str> = line.split_whitespace().collect();
-        let [_, local, remote, state, _, _, _, owner, ..] = fields[..] else {
+        let [_, local, remote, state, _, _, _, owner, _, inode, ..] = fields[..] else {
             return None;
         };
-        if u8::from_str_radix(state, 16) != Ok(self.state) {
+        // A socket without an inode has no process.
+        if u8::from_str_radix(state, 16) != Ok(self.state) || inode == "0" {
             return None;
         }
         let local = parse_address(local)?;
@@ -143,6 +144,15 @@ mod tests {
         let by_sock_diag = SocketTable::SockDiag.owner(end).await;
         let by_proc = SocketTable::Proc.owner(end).await;
         [by_sock_diag, by_proc].map(|owner| owner.map_err(|error| error.kind()))
+    }
+
+    #[test]
+    fn a_socket_without_a_process_has_no_owner() {
+        let address = |port| SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
+        let end = TcpEnd::established(address(1), address(2));
+        let line = |inode| format!("0: 00000000:0001 00000000:0002 01 0:0 0:0 0 0 0 {inode}");
+        assert_eq!(end.owner_in(&line(7)), Some(0));
+        assert_eq!(end.owner_in(&line(0)), None);
     }
 
     #[tokio::test]
