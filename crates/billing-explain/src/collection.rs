@@ -616,7 +616,7 @@ fn doubtful_payment_step(state: &InvoiceFacts, charge_again: &str) -> String {
     let record = if state.source.is_some() {
         "see that your application has it, with its id as the reference".to_owned()
     } else {
-        let id = quoted(state.invoice_id());
+        let id = id_argument(state.invoice_id());
         let reference = quoted(&payment);
         format!("billingctl invoice paid {id} --reference {reference} --amount AMOUNT")
     };

@@ -1,6 +1,7 @@
 // Refreshes the elements with `data-live` from the page's own URL. Changes only the nodes that
 // differ, so that focus, selection and scroll position stay. Also sends the page secret, without
-// which a sign-in's cookie counts for nothing. A viewer who needs no sign-in can do without this file.
+// which a sign-in's cookie counts for nothing. A viewer who needs no sign-in can do without this
+// file.
 
 const REFRESH_MS = 2_000;
 // After this time without an answer, the page says that its data is old.

@@ -67,7 +67,8 @@ impl OldFolder {
     }
 
     /// Applies the log to the snapshot, and writes the result as a backup that was made at `now`,
-    /// but not before its last entry. Fails if the archive lacks records. The records that the log archives stay in memory.
+    /// but not before its last entry. Fails if the archive lacks records. The records that the log
+    /// archives stay in memory.
     pub async fn back_up(&self, to: impl Write, now: WallTime) -> Result<(), SnapshotError> {
         let mut ledger = match &self.snapshot {
             Some(newest) => {

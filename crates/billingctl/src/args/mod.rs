@@ -133,21 +133,31 @@ pub fn command() -> Command {
     help::arrange(root.mut_subcommands(|noun| with_note(noun.args(&hidden), &note)))
 }
 
-/// Turns `--id=ID` into `-- ID` at the end. Suggested commands use that form for an id that begins
-/// with `-`, so that further flags can follow it.
+/// Turns `--id=-7` into `-- -7` at the end. Suggested commands use that form for an id that begins
+/// with `-`, so that further flags can follow it. Any other value stays, because `token revoke` has
+/// a flag `--id`.
 pub fn with_id_last(mut args: Vec<OsString>) -> Vec<OsString> {
     if args.iter().any(|word| word == "--") {
         return args;
     }
     let named = args.iter().enumerate().find_map(|(at, word)| {
         let id = word.to_str()?.strip_prefix("--id=")?;
-        Some((at, OsString::from(id)))
+        id.starts_with('-').then(|| (at, OsString::from(id)))
     });
     if let Some((at, id)) = named {
         args.remove(at);
         args.extend(["--".into(), id]);
     }
     args
+}
+
+#[test]
+fn only_an_id_that_begins_with_a_dash_moves_to_the_end() {
+    let words = |line: &str| line.split(' ').map(OsString::from).collect::<Vec<_>>();
+    let moved = with_id_last(words("invoice get --id=-7 --stale"));
+    assert_eq!(moved, words("invoice get --stale -- -7"));
+    let revoke = words("token revoke --id=abc");
+    assert_eq!(with_id_last(revoke.clone()), revoke);
 }
 
 /// Refuses `lease acquire ID -- $EMPTY`, which clap takes for the form without a command. That form

@@ -18,7 +18,7 @@ use futures::{Stream, StreamExt, TryStreamExt, stream};
 use super::{context::CALLS_AT_ONCE, lines::RefusedLine};
 use crate::{
     invoices::{Invoices, Line, LineOutcome},
-    text::quoted,
+    text::flag,
 };
 
 const PAGE_INVOICES: u32 = 1_000;
@@ -237,9 +237,8 @@ impl ChangedIds {
                      spreadsheet may have made one id of the other"
                 ),
                 next: format!(
-                    "if it is the same invoice, {remedy}; only if the customer owes both, add \
-                     --separate-invoice {}",
-                    quoted(id)
+                    "if it is the same invoice, {remedy}; only if the customer owes both, add {}",
+                    flag("--separate-invoice", id)
                 ),
             };
             (*line, refused)

@@ -818,7 +818,7 @@ fn open_amount_refusal(line: &Line) -> RefusedLine {
             "record each payment with billingctl invoice paid {} --reference TEXT --amount AMOUNT \
              --even-if-unknown, and then submit its total from a file that has only a column \
              \"Total\"",
-            quoted(&invoice_id)
+            id_argument(&invoice_id)
         ),
         invoice_id,
     }

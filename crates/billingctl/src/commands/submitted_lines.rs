@@ -10,7 +10,7 @@ use super::act;
 use crate::{
     failure::{Problem, or_rejection},
     output::InvoiceFacts,
-    text::quoted,
+    text::id_argument,
 };
 
 /// Later submissions recognize the cancellation and the deferral by these words.
@@ -72,7 +72,7 @@ pub async fn hold(client: &Client, state: &InvoiceFacts) -> Result<String, Probl
     Ok(match or_rejection(deferred)? {
         Ok(_) => format!(
             "no new charge begins for a year, or until you run billingctl invoice defer {} --lift",
-            quoted(id)
+            id_argument(id)
         ),
         Err(refusal) => format!("it can still be charged, because {refusal}"),
     })

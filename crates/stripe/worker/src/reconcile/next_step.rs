@@ -139,8 +139,8 @@ pub(super) fn misplaced_payment_advice(payment: &str, other: &InvoiceId) -> Stri
 /// Returns the advice for a lost dispute that has taken more than its payment.
 pub(super) fn loss_above_payment_advice(invoice: &InvoiceId) -> String {
     format!(
-        "find out at the provider which other payments the bank has taken back with it. Their invoices stay paid, so bill what the customer still owes for them as a new invoice. Then end this finding with --dismiss {}, in a run whose period begins after the dispute",
-        quoted(invoice.as_str())
+        "find out at the provider which other payments the bank has taken back with it. Their invoices stay paid, so bill what the customer still owes for them as a new invoice. Then end this finding with {}, in a run whose period begins after the dispute",
+        flag("--dismiss", invoice.as_str())
     )
 }
 
