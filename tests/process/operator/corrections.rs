@@ -120,8 +120,8 @@ async fn an_export_reaches_the_ledger_in_whole_invoices() -> Result<()> {
     let paid = "bill-0,ada,9.00,2026-02-01\nbill-1,ada,765.00,2026-02-02\n";
     submit(paid, &[])
         .await?
-        .expect(0, &["bill-1 was submitted before"])?;
-    billingctl(&cluster, "invoice get bill-1", 0, &["CANCELLED"]).await?;
+        .expect(1, &["bill-1 was submitted before"])?;
+    billingctl(&cluster, "invoice paid bill-1 --reference cash", 0, &[]).await?;
     submit(paid, &[]).await?.expect(0, &[])?;
     Ok(())
 }

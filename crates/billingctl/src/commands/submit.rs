@@ -436,7 +436,7 @@ pub async fn generated(mut context: Context<'_, '_>, plan: &Plan) -> Result<Exit
 }
 
 /// Why the file does not charge an invoice.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy)]
 enum SkipCause {
     Settled,
     NotInOpen,
@@ -521,8 +521,7 @@ impl<'a> Submission<'a> {
         stopped.map_err(|problem| self.stopped(problem, cluster.was_denied(), &[]))
     }
 
-    /// Cancels each open invoice that the file calls paid or void. Where the file cannot decide
-    /// that, holds the invoice and refuses the line.
+    /// Holds each open invoice that the file does not charge, and refuses its line.
     async fn stop_settled(
         &mut self,
         cluster: &Cluster,
@@ -533,11 +532,6 @@ impl<'a> Submission<'a> {
         let states = read_invoices(&client, &ids).await?;
         for ((id, &(line, cause)), state) in lines.iter().zip(states) {
             if !submitted_lines::is_open(&state) {
-                continue;
-            }
-            if cause == SkipCause::Settled && submitted_lines::cancel(&client, &state).await? {
-                let text = format!("invoice {id} was submitted before, and is now cancelled");
-                self.reporter.line(line, &text);
                 continue;
             }
             let held = submitted_lines::hold(&client, &state).await?;
@@ -664,13 +658,6 @@ impl<'a> Submission<'a> {
                 continue;
             }
             let is_cancelled = state.api_status() == v1::InvoiceStatus::Cancelled;
-            if !corrected.contains(id)
-                && submitted_lines::is_cancelled_by_file(client, &state).await?
-            {
-                self.report.unchanged = self.report.unchanged.saturating_sub(1);
-                self.refused(reopened_refusal(line));
-                continue;
-            }
             add_to(&mut self.report.totals, &line.invoice);
             if is_cancelled && corrected.contains(id) {
                 self.still_cancelled(line.number, id.clone());
@@ -819,21 +806,6 @@ fn open_amount_refusal(line: &Line) -> RefusedLine {
              --even-if-unknown, and then submit its total from a file that has only a column \
              \"Total\"",
             id_argument(&invoice_id)
-        ),
-        invoice_id,
-    }
-}
-
-fn reopened_refusal(line: &Line) -> RefusedLine {
-    let invoice_id = line.invoice.invoice_id.clone();
-    RefusedLine {
-        line: line.number,
-        reason: format!(
-            "invoice {invoice_id} is CANCELLED, because an earlier file showed it as paid or void"
-        ),
-        next: format!(
-            "only if it is owed: billingctl invoice requeue {} --reason TEXT",
-            quoted(&invoice_id)
         ),
         invoice_id,
     }

@@ -1,9 +1,12 @@
 //! Stops the charge of a submitted invoice when a later file no longer asks for that money.
+//!
+//! A file never cancels an invoice. Its "paid" may stand for a payment that a bank has since taken
+//! back, for a transfer that a clerk will record, or for another debt with the same id.
 
-use billing_client::{Client, Failure};
+use billing_client::Client;
 use billing_explain::deferral;
-use billing_proto::v1::{self, DeferAction, act_request::Action};
-use billing_types::{Day, InvoiceStatus, Owner, WallTime};
+use billing_proto::v1::{DeferAction, act_request::Action};
+use billing_types::{Day, InvoiceStatus, WallTime};
 use jiff::tz::TimeZone;
 
 use super::act;
@@ -13,8 +16,7 @@ use crate::{
     text::id_argument,
 };
 
-/// Later submissions recognize the cancellation and the deferral by these words.
-const CANCELLATION_REASON: &str = "a file shows the invoice as paid or void";
+/// Later submissions recognize the deferral by these words.
 const DEFERRAL_NOTE: &str = "its line in a file does not ask for the amount due";
 /// The ledger allows a deferral of a year.
 const HOLD_MS: u64 = 365 * 24 * 60 * 60 * 1_000;
@@ -26,24 +28,6 @@ pub fn is_open(state: &InvoiceFacts) -> bool {
         Some(InvoiceStatus::Paid | InvoiceStatus::Cancelled)
     );
     state.is_submitted() && !is_closed
-}
-
-/// Cancels an invoice that the file shows as paid or void. Returns false if the ledger refuses
-/// that, or if the file must not decide it: a table or an application collects the invoice, or a
-/// payment is running, for which the books may call it paid.
-pub async fn cancel(client: &Client, state: &InvoiceFacts) -> Result<bool, Failure> {
-    let is_from_file = state.owner == Some(Owner::Operator) && !state.has_own_charges();
-    if !is_from_file || state.has_open_payment() {
-        return Ok(false);
-    }
-    let id = state.invoice_id();
-    let request = v1::CancelDebtRequest::new(id, CANCELLATION_REASON, v1::StopReason::Unspecified);
-    match client.cancel_debt(request).await {
-        Ok(_) => Ok(true),
-        Err(Failure::Rejected(_)) => Ok(false),
-        Err(failure) if billing_client::is_denied(&failure) => Ok(false),
-        Err(failure) => Err(failure),
-    }
 }
 
 /// Defers the invoice until a person or a later file decides, and returns words that say so. An
@@ -89,18 +73,4 @@ pub async fn release(client: &Client, state: &InvoiceFacts) -> Result<(), Proble
         act::send(client, Action::Defer(lift)).await?;
     }
     Ok(())
-}
-
-/// Whether the invoice is CANCELLED by [`cancel`], and not by a person.
-pub async fn is_cancelled_by_file(client: &Client, state: &InvoiceFacts) -> Result<bool, Problem> {
-    if state.status != Some(InvoiceStatus::Cancelled) {
-        return Ok(false);
-    }
-    let history = client.get_invoice_history(state.invoice_id(), false).await;
-    Ok(or_rejection(history)?
-        .unwrap_or_default()
-        .iter()
-        .rev()
-        .take_while(|record| record.what != "requeued")
-        .any(|record| record.detail.contains(CANCELLATION_REASON)))
 }

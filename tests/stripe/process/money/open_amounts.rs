@@ -51,34 +51,32 @@ async fn an_open_amount_never_becomes_the_debt() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_line_that_is_paid_now_cancels_its_invoice_until_a_person_requeues_it() -> Result<()> {
+async fn a_line_that_is_paid_now_holds_its_invoice_until_a_person_or_a_file_decides() -> Result<()>
+{
     let test = TestBed::start(&[]).await?;
-    let open = "inv,80.00,80.00,Open";
+    let open = "a,80.00,80.00,Open\nb,80.00,80.00,Open";
     submit(&test, open, "", 0, &[]).await?;
-    submit(&test, "inv,80.00,0.00,Paid", "", 0, &["is now cancelled"]).await?;
-    submit(&test, open, "", 1, &["an earlier file showed it as paid"]).await?;
+    let paid = "a,80.00,0.00,Paid\nb,80.00,0.00,Paid";
+    submit(&test, paid, "", 1, &["no new charge begins"]).await?;
     assert!(charged(&test).await?.is_empty());
-    operate(&test, "invoice requeue inv --reason returned").await?;
-    submit(&test, open, "", 0, &[]).await?;
+    operate(&test, "invoice paid a --reference t1").await?;
+    submit(&test, "a,80.00,0.00,Paid\nb,80.00,80.00,Open", "", 0, &[]).await?;
     assert_eq!(charged(&test).await?, [8000]);
-    Ok(())
+    test.expect_balances(&["a PAID", "b PAID"]).await
 }
 
 #[tokio::test]
 async fn a_line_that_asks_for_less_holds_its_invoice_until_both_agree() -> Result<()> {
     const HELD: &[&str] = &["no new charge begins"];
     let test = TestBed::start(&[]).await?;
-    let all = "a,80.00,80.00,Open\nb,80.00,80.00,Open\nc,80.00,80.00,Open\nd,80.00,80.00,Open";
+    let all = "a,80.00,80.00,Open\nb,80.00,80.00,Open\nc,80.00,80.00,Open";
     submit(&test, all, "", 0, &[]).await?;
     submit(&test, "a,80.00,50.00,Open", "", 1, HELD).await?;
-    submit(&test, "b,80.00,80.00,Disputed", "--open Open", 1, HELD).await?;
+    let disputed = "b,80.00,80.00,Disputed\nc,80.00,80.00,Open";
+    submit(&test, disputed, "--open Open", 1, HELD).await?;
     // Once an invoice has an entry, only --correct-attempted lowers it.
     operate(&test, "invoice paid c --reference t1 --amount 10.00EUR").await?;
     submit(&test, "c,70.00,70.00,Open", "", 1, HELD).await?;
-    // The ledger takes no cancellation from a file after a person has undone one.
-    operate(&test, "invoice cancel d --reason mistake").await?;
-    operate(&test, "invoice undo d --yes").await?;
-    submit(&test, "d,80.00,0.00,Paid", "", 1, HELD).await?;
     assert!(charged(&test).await?.is_empty());
 
     operate(&test, "invoice paid a --reference t2 --amount 30.00EUR").await?;
