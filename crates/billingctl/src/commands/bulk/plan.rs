@@ -1,6 +1,7 @@
 //! Finds the invoices of a bulk change, and predicts from their state what happens to each. Changes
 //! nothing. The cluster checks each change again when it is made.
 
+use billing_explain::decline::retry_repeats_decline;
 use billing_explain::slips::{NewMoney, Slip, same_transfer, slips};
 use billing_proto::v1::{self, InvoiceStatus};
 use billing_types::{ActionKind, AuditEvent, AuditRecord, CHAIN_START};
@@ -227,6 +228,9 @@ fn predict(action: Action<'_>, state: &InvoiceFacts) -> ChangeOutcome {
         (Action::Cancel(_), Cancelled, ..)
         | (Action::Requeue(_), Pending | Processing | Charging | InDoubt | Waiting, ..) => {
             ChangeOutcome::Unchanged
+        }
+        (Action::Requeue(_), ..) if retry_repeats_decline(state) => {
+            refused("its named payment method is declined for good: retry it with --default-method")
         }
         (Action::Requeue(_), ..) if state.rise().is_some() => {
             refused("its row asks for more than before, and a bulk change accepts no rise")
