@@ -12,7 +12,7 @@ use super::unnamed_payments::{answered_payments, known_since_s};
 use super::{ChargeJob, Finding, Gate};
 use crate::port::LedgerPort;
 use crate::recorded::{entry_of, struck_id};
-use crate::transactions::{ProviderCharge, ReturnKind};
+use crate::transactions::ReturnKind;
 
 /// Whether a payment that the search has found counts for the invoice.
 pub(super) enum PaymentStanding {
@@ -63,15 +63,20 @@ impl Gate {
     }
 }
 
-/// Whether a gate has asked a person about the payment, and the invoice still has money due. A
-/// webhook or a reconciliation must then not record the payment in place of that person.
+/// Whether the invoice still has money due, and another program's payment is refunded in full, or a
+/// gate has asked a person about it. A webhook or a reconciliation must then not record the payment
+/// in place of that person.
 pub(super) async fn is_left_to_person(
     ledger: &impl LedgerPort,
     invoice: &InvoiceId,
     recorded: &v1::InvoiceBalance,
-    charge: &ProviderCharge,
+    found: &FoundPayment,
 ) -> Result<bool, Failure> {
+    let charge = &found.charge;
     let is_due = recorded.balance.iter().any(|sums| sums.due_minor > 0);
+    if is_due && !charge.is_by_billingd() && found.is_returned_by(&[ReturnKind::Refund]) {
+        return Ok(true);
+    }
     let has_attempts = recorded.invoice.iter().any(|read| read.attempts > 0);
     if !(is_due && has_attempts) {
         return Ok(false);

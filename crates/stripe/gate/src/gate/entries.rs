@@ -284,7 +284,7 @@ impl Gate {
         // A lease holder has just judged the payment itself.
         if known.is_none()
             && token == FencingToken::NONE
-            && is_left_to_person(ledger, invoice, recorded, charge).await?
+            && is_left_to_person(ledger, invoice, recorded, found).await?
         {
             let what = "a payment names this invoice, and counts only if a person records it";
             Box::pin(self.report_finding(ledger, invoice, recorded, charge, what)).await?;

@@ -79,6 +79,16 @@ async fn a_refunded_payment_pays_the_invoice_only_if_a_person_calls_the_refund_a
 }
 
 #[tokio::test]
+async fn a_reconciliation_before_the_first_attempt_lets_no_refunded_payment_pay() {
+    let (world, customer, gate) = invoiced(false).await;
+    let paid = pay(&world, &customer, 1500, "").await;
+    refund(&world, &paid, 1500).await;
+    assert!(matches!(record(&world, &paid).await, Receipt::Ignored(_)));
+    world.check(&gate, "inv-1", "not handled").await;
+    world.assert_held("inv-1", "refunded in full");
+}
+
+#[tokio::test]
 async fn a_second_payment_after_the_refund_needs_no_person() {
     let (world, customer, gate) = invoiced(false).await;
     let wrong_card = pay(&world, &customer, 1500, "").await;
