@@ -1,5 +1,5 @@
 //! Submits the exports of other programs as an operator would: adds each flag that `billingctl`
-//! advises, and then compares the totals with the open sum.
+//! advises, and then compares the totals and the refused open amounts with the open sum.
 
 use std::collections::BTreeMap;
 
@@ -80,7 +80,14 @@ fn following_the_advice_gives_the_open_sum() {
             .lines()
             .filter_map(|line| line.strip_prefix("total")?.trim().split(" in ").next())
             .collect();
-        let outcome = format!("[{}] {}", result.code, totals.join(" + "));
+        let refused: String = result
+            .stderr
+            .lines()
+            .filter_map(|line| line.split_once(" open, and ")?.0.split_once(" has "))
+            .flat_map(|(_, amount)| [" | ", amount])
+            .collect();
+        let outcome = format!("[{}] {}{refused}", result.code, totals.join(" + "));
+        let outcome = outcome.replace("  ", " ");
         let is_right = lines("= ").next() == Some(outcome.trim())
             && lines("? ").all(|text| messages.contains(text))
             && lines("! ").all(|text| !messages.contains(text));

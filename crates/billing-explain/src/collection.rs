@@ -14,9 +14,10 @@ use crate::audience::Audience;
 use crate::decline::{self, Remedy};
 use crate::facts::InvoiceFacts;
 use crate::own_charge;
+use crate::payment_question::{doubtful_payment_step, unnamed_payment_step};
 use crate::prose;
 use crate::schedule::next_charge_sentence;
-use crate::text::{flag, id_argument, money, quoted};
+use crate::text::{id_argument, money, quoted};
 
 /// Stripe updates a saved card in place when the bank reissues it, and billingd knows only its id.
 const REISSUED_CARD: &str = "if the provider shows that the bank has replaced a lost or expired \
@@ -587,42 +588,6 @@ fn late_return_step(state: &InvoiceFacts) -> String {
          outcome; {won}otherwise, only if the money is still owed and the customer agrees to a new \
          charge, {lower}; then reopen all that is unpaid: billingctl invoice requeue {id} --reason \
          TEXT; to give the returned money up too: billingctl invoice answer {id} --return-checked"
-    )
-}
-
-/// Returns both answers to the question about payments that name no invoice.
-fn unnamed_payment_step(state: &InvoiceFacts, charge_again: &str) -> String {
-    let payments = state.unnamed_payments();
-    let reference = match payments.as_slice() {
-        [only] => flag("--reference", only),
-        _ => flag("--reference", "PAYMENT"),
-    };
-    let record = if state.source.is_some() {
-        "book it only in your application, with its id as the reference".to_owned()
-    } else {
-        let id = id_argument(state.invoice_id());
-        format!("billingctl invoice paid {id} {reference}")
-    };
-    format!(
-        "look {} up at the provider; if such a payment pays what is still open: \
-         {record}; only if it is for something else, or is deducted already: {charge_again}",
-        payments.join(", ")
-    )
-}
-
-/// Returns both answers to the question about a payment that names the invoice and may not count.
-fn doubtful_payment_step(state: &InvoiceFacts, charge_again: &str) -> String {
-    let payment = state.payments_in_question().concat();
-    let record = if state.source.is_some() {
-        "see that your application has it, with its id as the reference".to_owned()
-    } else {
-        let id = id_argument(state.invoice_id());
-        let reference = quoted(&payment);
-        format!("billingctl invoice paid {id} --reference {reference} --amount AMOUNT")
-    };
-    format!(
-        "look {payment} up at the provider; if it was paid for this invoice, and any refund of it \
-         was a gift: {record}; then, if money is still owed: {charge_again}"
     )
 }
 

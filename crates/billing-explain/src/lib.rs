@@ -27,6 +27,7 @@ pub mod movements;
 pub mod own_charge;
 pub mod own_payment;
 pub mod own_sum;
+mod payment_question;
 pub mod prose;
 pub mod question;
 pub mod refusal;

@@ -30,6 +30,13 @@ impl InvoiceFacts {
         self.sums_question().is_some()
             || !self.unrecorded_news().is_empty()
             || self.has_unclear_payment()
+            || self.has_doubtful_payment()
+    }
+
+    /// Whether only a payment that names the invoice, and may not count, puts its sums in question.
+    /// The ledger's totals do not know that question, and count the amount as due.
+    pub fn has_doubtful_payment(&self) -> bool {
+        self.sums_question().is_none() && !self.payments_in_question().is_empty()
     }
 
     /// Whether a payment counts as running, although its newest news may be its success.
@@ -58,6 +65,9 @@ impl InvoiceFacts {
         }
         if self.has_unclear_payment() {
             return Some("it is unclear whether a payment has succeeded.".to_owned());
+        }
+        if self.has_doubtful_payment() {
+            return Some(format!("{}.", self.reason));
         }
         Some(match self.sums_question()? {
             SumsQuestion::Finding => {

@@ -175,7 +175,11 @@ pub(super) fn answer(answers: &mut Answers<Node>) {
     answers.unary(|node, request: v1::GetBalancesRequest| {
         let mut answer = v1::GetBalancesResponse::default();
         for id in request.invoice_ids.iter().filter(|id| *id != "inv-nobody") {
-            scripted_error(id)?;
+            // Behind another invoice, these fail only when they are changed.
+            let fails_later = matches!(id.as_str(), "inv-lost" | "inv-leaderless" | "inv-paid");
+            if !fails_later || answer.invoices.is_empty() {
+                scripted_error(id)?;
+            }
             answer.invoices.push(node.balance(id));
         }
         Ok(answer)

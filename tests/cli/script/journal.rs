@@ -71,7 +71,7 @@ pub(super) fn answer(answers: &mut Answers<Node>) {
             Some(Action::Undo(_)) if request.confirmed && request.version == Some(0) => {
                 InvoiceStatus::Pending
             }
-            Some(Action::AcceptNewRules(_)) => InvoiceStatus::Pending,
+            Some(Action::AcceptNewRules(_) | Action::Defer(_)) => InvoiceStatus::Pending,
             _ => return Err(Status::invalid_argument("the script has no such action")),
         };
         Ok(v1::ActResponse {

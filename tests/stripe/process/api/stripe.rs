@@ -87,7 +87,7 @@ async fn after_a_deposit_a_job_gets_the_amount_that_it_asks_for_or_nothing() -> 
 
 #[tokio::test]
 #[ignore = "long"]
-async fn a_job_gets_another_program_s_payment_of_its_amount() -> Result<()> {
+async fn a_job_gets_another_program_s_payment_only_of_a_whole_debt() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let ask = async |id, more: &str| test.ask(id, 1000, more).await;
     test.state_debt("stated", 1000, 0).await?.ok()?;
@@ -97,7 +97,11 @@ async fn a_job_gets_another_program_s_payment_of_its_amount() -> Result<()> {
         let payment = test.pay_in_shop(id, "pm_card_mastercard").await?["id"].clone();
         for _ in 0..2 {
             let answer = ask(id, "&payment_method=pm_card_visa").await?;
-            answer.is(200, json!({"id": payment}));
+            if id == "other-card" {
+                assert_advises(&answer, "ask_operator", &["a deposit"]);
+            } else {
+                answer.is(200, json!({"id": payment}));
+            }
         }
         assert_eq!(test.books(id).await?.0, [1000], "{id}");
     }

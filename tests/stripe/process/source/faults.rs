@@ -128,6 +128,7 @@ async fn check_restore(shop: &Shop, config: &str, forget: &str) -> Result<()> {
     // The operator knows that row 5 is the old invoice, and that row 34 is a new one.
     shop.sql("DELETE FROM invoices WHERE id = 3").await?;
     billing.operator("invoice requeue 34 --reason new").await?;
+    billing.operator("invoice answer 4 --archived").await?;
     let mut worker = billing.worker("--source billing.toml --until-empty --trust-row-ids")?;
     worker.expect_exit(0, &["charged=1 "]).await?;
     assert_eq!(shop.sql(STATUSES).await?, "paid paid paid paid paid");

@@ -3,9 +3,8 @@
 //!
 //! A *job* is one charge under a lease. A *finding* is what the gate has learned about its attempt.
 
-use billing_explain::prose::{doubtful_payment, doubtful_payment_question};
-use billing_proto::{Failure, v1};
-use billing_types::{AuditEvent, InvoiceId};
+use billing_explain::prose::doubtful_payment_question;
+use billing_proto::v1;
 
 use super::entries::FoundPayment;
 use super::unnamed_payments::{answered_payments, known_since_s};
@@ -61,32 +60,4 @@ impl Gate {
             PaymentStanding::InQuestion(doubtful_payment_question(payment, doubt))
         })
     }
-}
-
-/// Whether the invoice still has money due, and another program's payment is refunded in full, or a
-/// gate has asked a person about it. A webhook or a reconciliation must then not record the payment
-/// in place of that person.
-pub(super) async fn is_left_to_person(
-    ledger: &impl LedgerPort,
-    invoice: &InvoiceId,
-    recorded: &v1::InvoiceBalance,
-    found: &FoundPayment,
-) -> Result<bool, Failure> {
-    let charge = &found.charge;
-    let is_due = recorded.balance.iter().any(|sums| sums.due_minor > 0);
-    if is_due && !charge.is_by_billingd() && found.is_returned_by(&[ReturnKind::Refund]) {
-        return Ok(true);
-    }
-    let has_attempts = recorded.invoice.iter().any(|read| read.attempts > 0);
-    if !(is_due && has_attempts) {
-        return Ok(false);
-    }
-    let history = ledger.history(invoice).await?;
-    Ok(history.iter().any(|record| match &record.what {
-        AuditEvent::NotCharged {
-            reason: Some(reason),
-            ..
-        } => doubtful_payment(reason.as_str()) == Some(charge.reference()),
-        _ => false,
-    }))
 }

@@ -3,16 +3,16 @@
 //! use this file. It sends no charge, and each step can be repeated. The ledger decides what the
 //! entries mean.
 
+use billing_explain::prose::doubtful_payment;
 use billing_proto::{Failure, v1};
 use billing_types::limits::LISTED_INVOICES_MAX;
 use billing_types::{
-    AmountMinor, AttemptOutcome, Awaited, Charged, EntryKind, FencingToken, IdempotencyKey,
-    InvoiceId, InvoiceStatus, LostDispute, ObjectId, PayingCustomer, RecordCustomerPayment,
-    RecordEntry, RecordMoney, Reference, Rejection, WallTime,
+    AmountMinor, AttemptOutcome, AuditEvent, Awaited, Charged, EntryKind, FencingToken,
+    IdempotencyKey, InvoiceId, InvoiceStatus, LostDispute, ObjectId, PayingCustomer,
+    RecordCustomerPayment, RecordEntry, RecordMoney, Reference, Rejection, WallTime,
 };
 
 use super::Gate;
-use super::doubtful_payments::is_left_to_person;
 use super::invoice_matching::{PaymentTarget, target_of};
 use super::payer_match::{PayerMatch, StatedPayer};
 use crate::port::{LedgerPort, ModeConflict, read_or_empty};
@@ -286,8 +286,6 @@ impl Gate {
             && token == FencingToken::NONE
             && is_left_to_person(ledger, invoice, recorded, found).await?
         {
-            let what = "a payment names this invoice, and counts only if a person records it";
-            Box::pin(self.report_finding(ledger, invoice, recorded, charge, what)).await?;
             return Ok(Some(IgnoreReason::LeftToPerson));
         }
         let has_invoice = recorded.invoice.is_some();
@@ -592,4 +590,32 @@ pub(super) fn reference(id: &ObjectId) -> Result<Reference, Failure> {
 
 pub(super) fn not_applied(why: impl ToString) -> Failure {
     Failure::NotApplied(tonic::Status::unavailable(why.to_string()))
+}
+
+/// Whether the invoice still has money due, and another program's payment is refunded in full, or a
+/// gate has asked a person about it. A webhook or a reconciliation must then not record the payment
+/// in place of that person.
+async fn is_left_to_person(
+    ledger: &impl LedgerPort,
+    invoice: &InvoiceId,
+    recorded: &v1::InvoiceBalance,
+    found: &FoundPayment,
+) -> Result<bool, Failure> {
+    let charge = &found.charge;
+    let is_due = recorded.balance.iter().any(|sums| sums.due_minor > 0);
+    if is_due && !charge.is_by_billingd() && found.is_returned_by(&[ReturnKind::Refund]) {
+        return Ok(true);
+    }
+    let has_attempts = recorded.invoice.iter().any(|read| read.attempts > 0);
+    if !(is_due && has_attempts) {
+        return Ok(false);
+    }
+    let history = ledger.history(invoice).await?;
+    Ok(history.iter().any(|record| match &record.what {
+        AuditEvent::NotCharged {
+            reason: Some(reason),
+            ..
+        } => doubtful_payment(reason.as_str()) == Some(charge.reference()),
+        _ => false,
+    }))
 }

@@ -29,8 +29,10 @@ impl RunningCall {
     /// that amount which the merchant still has.
     pub async fn charge(mut self, call: ChargeCall) -> Result<Charged, ApiError> {
         self.check_metadata_names_no_other_invoice(&call)?;
+        let named = call.debt.invoice.clone();
         let call = Box::pin(self.name_instalment(call)).await?;
         let id = &call.debt.invoice;
+        let is_instalment = *id != named;
         let mut invoice = self.read(id).await?;
         check_no_own_charges(&invoice).map_err(|error| error.about(&invoice))?;
         if call.exact_amount && Box::pin(self.refresh(id, &invoice)).await? {
@@ -48,7 +50,7 @@ impl RunningCall {
         let mut result = self.drive(&call, &mut state, &mut invoice).await;
         if result.is_ok() && invoice.status == Some(InvoiceStatus::Paid) {
             result = if call.exact_amount {
-                Box::pin(self.check_exact_payment(&call, &invoice)).await
+                Box::pin(self.check_exact_payment(&call, &invoice, is_instalment)).await
             } else {
                 exact::check_other_money_is_kept(&invoice, call.debt.amount)
             };
@@ -184,14 +186,16 @@ impl RunningCall {
     }
 
     /// Fails unless the paid invoice has a payment of the call's exact amount. Another program's
-    /// payment may be a deposit of half, so it counts only if the debt is known to be whole.
+    /// payment may be a deposit of half, so it counts only if the debt is known to be whole, or if
+    /// it names the same instalment as the call.
     async fn check_exact_payment(
         &self,
         call: &ChargeCall,
         invoice: &InvoiceFacts,
+        is_instalment: bool,
     ) -> Result<(), ApiError> {
         let payment = exact::payment_of(invoice, call.debt.amount);
-        if payment.is_some_and(|payment| payment.own) {
+        if payment.is_some_and(|payment| payment.own || is_instalment) {
             return Ok(());
         }
         let history = self.client().history(&call.debt.invoice).await?;

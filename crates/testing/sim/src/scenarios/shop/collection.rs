@@ -112,13 +112,18 @@ impl Overview {
         Ok(())
     }
 
-    /// The report's sums for people add up the amount that each invoice shows.
+    /// The report's sums for people add up the amount that each invoice shows. They also have the
+    /// amount behind a worker's question that the ledger does not know.
     fn check_sums_for_people(&self) -> Result<()> {
         let shown: i64 = self
             .invoices
             .iter()
             .filter(|invoice| summary(invoice).is_some())
-            .filter_map(|invoice| InvoiceFacts::from(invoice.clone()?).to_collect())
+            .filter_map(|invoice| {
+                let facts = InvoiceFacts::from(invoice.clone()?);
+                let in_total = facts.has_doubtful_payment().then(|| facts.open_minor());
+                facts.to_collect().or(in_total)
+            })
             .sum();
         let sum =
             |amounts: &[v1::AmountDue]| amounts.iter().map(|due| due.amount_minor).sum::<i64>();
@@ -442,7 +447,7 @@ fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> 
     let has_refunded_payment =
         payments().any(|payment| !payment.ours && payment.refunded == payment.amount);
     match reason {
-        PersonReason::Held | PersonReason::ReconcileFinding if has_refunded_payment => true,
+        PersonReason::Held if has_refunded_payment => true,
         PersonReason::Question => ending.step().is_some(),
         PersonReason::OpenDispute => payments().any(|payment| !payment.open_disputes.is_empty()),
         PersonReason::RepeatDiffers => shop.application.has_higher_call.contains(&nth),

@@ -58,12 +58,14 @@ impl Ending<'_> {
         Ok(needed)
     }
 
-    /// Whether the invoice needs a person, and has a next step or a finding.
+    /// Whether the invoice needs a person, and has a next step, a finding or a worker's question.
     fn has_listed_question(&self) -> bool {
         let has_finding = self
             .collection()
             .is_some_and(|collection| !collection.findings.is_empty());
-        self.person_reason().is_some() && (self.step().is_some() || has_finding)
+        let facts = InvoiceFacts::from(self.in_ledger.clone().unwrap_or_default());
+        self.person_reason().is_some()
+            && (self.step().is_some() || has_finding || facts.has_doubtful_payment())
     }
 
     /// Checks the amount of the step. Returns the exemption that it needs to pass.
