@@ -143,7 +143,12 @@ fn leave_to_look_ups(world: &mut World, company: &Company, debts: Vec<Debt>) -> 
             );
         let is_lost =
             |payment: &Payment| payment.status().is_live() && !verdict.has_pending(&payment.id);
-        let event = if is_asked_about && debt.is_always_listed() {
+        // A late webhook about the return would list the invoice for a person before any look-up.
+        let has_won_dispute = books
+            .payments()
+            .iter()
+            .any(|payment| payment.has_been(Status::Won));
+        let event = if is_asked_about && debt.is_always_listed() && !has_won_dispute {
             Event::LeftToList
         } else if is_asked_about && is_found_by_reference(&debt, &books, verdict.invoice.attempts) {
             Event::LeftToSearchByReference
