@@ -41,8 +41,10 @@ pub struct Shop {
     pub opened_at: Timestamp,
 }
 
+/// Each invoice has a provider of its own, so that many lost replies cause no pause.
 pub fn bill(id: &str) -> OwnCharge {
     OwnCharge::new(id, 8_000, "EUR", &format!("cus-{id}"))
+        .provider(id)
         .sends_reference()
         .send_window(Duration::from_secs(2))
         .in_flight(Duration::from_secs(1))
@@ -86,7 +88,7 @@ impl Shop {
     fn send(&self, invoice: &str, permission: &Permission, fate: Fate) -> ChargeOutcome {
         let tries = self.payments(invoice).len();
         let id = format!("pay-{invoice}-{}", tries + 1);
-        let unknown = ChargeOutcome::Unknown("time-out".to_owned());
+        let unknown = ChargeOutcome::no_answer("time-out");
         let (status, outcome) = match fate {
             Fate::Charged => ("succeeded", ChargeOutcome::charged(&id)),
             Fate::ChargedWithoutId => ("succeeded", ChargeOutcome::charged("")),
