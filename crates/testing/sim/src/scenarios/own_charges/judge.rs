@@ -106,24 +106,7 @@ pub fn check_paid_or_listed(world: &mut World, company: &Company) -> Result<()> 
             None
         }
     };
-    let waits = |world: &World, debt: &Debt, verdict: &Verdict| {
-        !verdict.is_listed
-            && (lacks_believed_look_up(world, company, debt, verdict)
-                || awaits_blind_look_up(debt, verdict))
-    };
-    let mut verdicts = wait_for_all(world, company, PROPERTY, |world, debt, verdict| {
-        unmet(world, debt, verdict).filter(|_| !waits(world, debt, verdict))
-    })?;
-    let waiting: Vec<Debt> = verdicts
-        .iter()
-        .filter(|(debt, verdict)| waits(world, debt, verdict))
-        .map(|(debt, _)| debt.clone())
-        .collect();
-    if !waiting.is_empty() {
-        company.provider.index_all();
-        world.skip(Duration::from_millis(STALLED_AFTER_MS))?;
-        verdicts = wait_for_all(world, company, PROPERTY, unmet)?;
-    }
+    let (verdicts, waiting) = wait_up_to_a_day(world, company, PROPERTY, unmet)?;
     for (debt, verdict) in verdicts {
         if verdict.is_listed && waiting.iter().any(|waited| waited.id == debt.id) {
             company.count(Event::ListedAfterADay, &debt);
@@ -137,6 +120,37 @@ pub fn check_paid_or_listed(world: &mut World, company: &Company) -> Result<()> 
         }
     }
     check_returns_wait(world, company)
+}
+
+type Verdicts = Vec<(Debt, Verdict)>;
+
+/// Like [`wait_for_all`], but lets a day pass if only invoices are left that the ledger lists after
+/// that day. Also returns those.
+fn wait_up_to_a_day(
+    world: &mut World,
+    company: &Company,
+    property: &'static str,
+    unmet: impl Fn(&World, &Debt, &Verdict) -> Option<&'static str>,
+) -> Result<(Verdicts, Vec<Debt>)> {
+    let waits = |world: &World, debt: &Debt, verdict: &Verdict| {
+        !verdict.is_listed
+            && (lacks_believed_look_up(world, company, debt, verdict)
+                || awaits_blind_look_up(debt, verdict))
+    };
+    let mut verdicts = wait_for_all(world, company, property, |world, debt, verdict| {
+        unmet(world, debt, verdict).filter(|_| !waits(world, debt, verdict))
+    })?;
+    let waiting: Vec<Debt> = verdicts
+        .iter()
+        .filter(|(debt, verdict)| waits(world, debt, verdict))
+        .map(|(debt, _)| debt.clone())
+        .collect();
+    if !waiting.is_empty() {
+        company.provider.index_all();
+        world.skip(Duration::from_millis(STALLED_AFTER_MS))?;
+        verdicts = wait_for_all(world, company, property, unmet)?;
+    }
+    Ok((verdicts, waiting))
 }
 
 /// Whether a blind look-up is to decide about a payment whose news is unclear. For example, an
@@ -361,7 +375,9 @@ pub fn check_list_finished(world: &mut World, company: &Company) -> Result<()> {
             verdict.is_paid() || verdict.is_cancelled(debt) || (has_failed && !debt.is_payable());
         (!has_ended).then_some(PROPERTY)
     };
-    for (debt, verdict) in wait_for_all(world, company, PROPERTY, unmet)? {
+    // An answer can open an attempt again, which then waits for its look-up.
+    let (verdicts, _) = wait_up_to_a_day(world, company, PROPERTY, unmet)?;
+    for (debt, verdict) in verdicts {
         let books = company.provider.books(&debt);
         check_books(&books, &verdict, History::of(company, &debt))?;
     }
@@ -375,7 +391,7 @@ fn wait_for_all(
     company: &Company,
     property: &'static str,
     unmet: impl Fn(&World, &Debt, &Verdict) -> Option<&'static str>,
-) -> Result<Vec<(Debt, Verdict)>> {
+) -> Result<Verdicts> {
     let deadline = world.elapsed() + PATIENCE;
     let debts = company.debts();
     loop {
