@@ -1,5 +1,5 @@
 //! Calls the node's gRPC services in this process, in the name of one HTTP caller. Bounds the
-//! requests in progress, and those that wait.
+//! requests in progress, the waiters for leases, and the waiting reads.
 
 use std::sync::Arc;
 
