@@ -53,7 +53,8 @@ pub struct Outage {
     pub at: usize,
     pub time_min: Duration,
     pub failures_min: usize,
-    /// So many look-ups fail too, which makes their handlers raise an exception.
+    /// So many of the next look-ups fail too, also if the outage has ended by then. That makes
+    /// their handlers raise an exception.
     pub failed_look_ups: usize,
 }
 

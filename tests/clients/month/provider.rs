@@ -153,7 +153,7 @@ impl<'a> Provider<'a> {
     }
 
     fn look_up(&mut self, invoice_id: &str) -> (u16, Value) {
-        if self.has_outage() && self.failed_look_ups < self.plan.outage.failed_look_ups {
+        if self.outage_since.is_some() && self.failed_look_ups < self.plan.outage.failed_look_ups {
             self.failed_look_ups += 1;
             return (500, json!({"payments": []}));
         }
