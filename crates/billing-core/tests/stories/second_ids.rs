@@ -338,3 +338,23 @@ fn news_under_either_id_in_any_order_gives_the_true_sums_or_a_question() {
         }
     }
 }
+
+#[test]
+fn an_applications_transfer_may_be_one_that_a_clerk_has_recorded() {
+    let again = "ana changes inv transfer BANK1 of 20";
+    for (answer, due) in [("T1", 60), ("standing", 40)] {
+        let mut play = empty(false);
+        play.ask(0, "ana asks inv of 80");
+        play.ask(0, "ana finishes inv/1 declined wait 1s token 1");
+        tell(
+            &mut play,
+            &["clerk records transfer T1 of 20 on inv", again],
+        );
+        assert_eq!(play.questions("inv"), "BANK1 MayHaveOtherId");
+        assert_eq!(play.case("inv"), "question");
+        let answer = format!("clerk judges BANK1 on inv is {answer}");
+        tell(&mut play, &[&answer, again]);
+        assert_eq!(play.questions("inv"), "");
+        assert_eq!(play.view("inv").unwrap().balance.due, due);
+    }
+}

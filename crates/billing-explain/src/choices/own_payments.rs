@@ -112,7 +112,8 @@ pub(super) fn strike_unpaid(state: &InvoiceFacts, cause: Cause, step: &StepFacts
     if matches!(cause, Cause::UnexpectedEntry | Cause::UnexpectedReport)
         && !is_step_checked
         && let Some(entry) = state.entry(step.entry_id())
-        && entry.kind == EntryKind::Payment
+        && (entry.kind == EntryKind::Payment
+            || state.doubt_about(step.entry_id()) == EntryDoubt::MayHaveOtherId)
     {
         // A report without an id may repeat another payment, even one that a bank has returned.
         choices.extend(join_if_same(state, entry, state.entries.iter()));

@@ -17,8 +17,8 @@ use super::journal::{
 };
 use super::returns::{count_again, record_return, verify_entry};
 use super::second_ids::{
-    asks_about_second_id, doubt_about_equal_payment, has_own_payment, id_of_own_payment,
-    record_second_id, with_recorded_ids,
+    asks_about_second_id, doubt_about_equal_payment, doubt_about_equal_transfer, has_own_payment,
+    id_of_own_payment, record_second_id, with_recorded_ids,
 };
 use super::status::MoneyChangeCause;
 use super::unchecked::note_unchecked_payment;
@@ -179,6 +179,7 @@ pub(crate) fn record_doubted_money_in(
     let doubt = doubt
         .or_else(|| doubt_about(invoice, &account, &payment, keyed, made_by))
         .or_else(|| doubt_about_equal_payment(cx, invoice, &account, &payment))
+        .or_else(|| doubt_about_equal_transfer(cx, &account, &payment))
         .filter(|_| !payment.pays_rest);
     let cause = match doubt {
         Some(Doubt::Unexpected | Doubt::UnexplainedAmount | Doubt::MaybeSubtracted) | None => {

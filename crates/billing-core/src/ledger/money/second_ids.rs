@@ -7,8 +7,8 @@ use billing_account::{Account, Line};
 use billing_leases::{Attempt, Proof};
 use billing_types::own_charge::PaymentAlias;
 use billing_types::{
-    Addition, AmountMinor, AttemptNumber, Doubt, EntryKind, FactKind, IdempotencyKey, Posting,
-    RecordEntry, Reference, Rejection, Reply, rule,
+    Addition, AmountMinor, AttemptNumber, Doubt, EntryKind, FactKind, IdempotencyKey, Origin,
+    Posting, RecordEntry, Reference, Rejection, Reply, rule,
 };
 
 use super::change::change_money;
@@ -153,5 +153,26 @@ pub(super) fn doubt_about_equal_payment(
     };
     let asks =
         cx.has(Addition::EqualPaymentsAsk) && invoice.has_own_charges() && is_at_provider(new);
+    (asks && account.received().any(may_be_it)).then_some(Doubt::MayHaveOtherId)
+}
+
+/// Returns the doubt about an application's new transfer that may be one which a person has recorded.
+///
+/// For example, a clerk types 20 as "4711", and the application's import reports them as
+/// "bank-4711". The next charge would take 20 too little.
+pub(super) fn doubt_about_equal_transfer(
+    cx: &Context,
+    account: &Account,
+    new: &Posting,
+) -> Option<Doubt> {
+    let may_be_it = |known: &Line| {
+        known.is_typed_transfer()
+            && known.origin == Origin::Operator
+            && new.amount.map(AmountMinor::get) == Some(known.amount)
+    };
+    let asks = cx.has(Addition::EqualPaymentsAsk)
+        && cx.origin == Origin::Program
+        && new.kind == EntryKind::Transfer
+        && account.sums.own.is_some();
     (asks && account.received().any(may_be_it)).then_some(Doubt::MayHaveOtherId)
 }
