@@ -15,7 +15,6 @@ use crate::decline::{self, Remedy};
 use crate::facts::InvoiceFacts;
 use crate::own_charge;
 use crate::payment_question::{doubtful_payment_step, unnamed_payment_step};
-use crate::prose;
 use crate::schedule::next_charge_sentence;
 use crate::text::{id_argument, money, quoted};
 
@@ -378,7 +377,7 @@ impl InvoiceFacts {
     /// or one that names the invoice and may not count. A retry says that they do not pay it.
     pub fn payments_in_question(&self) -> Vec<&str> {
         if self.unpaid_cause() == UnpaidCause::Held {
-            prose::payments_in_question(&self.reason)
+            unnamed::payments_in_question(&self.reason)
         } else {
             Vec::new()
         }

@@ -4,7 +4,7 @@
 
 use billing_types::debt::ROW_CLOSED;
 use billing_types::limits::{TTL_MS_MAX, TTL_MS_MIN};
-use billing_types::{RetryInMs, StopReason, unnamed};
+use billing_types::{RetryInMs, StopReason};
 
 use crate::text::{customer_name, money, span};
 
@@ -13,9 +13,6 @@ use crate::text::{customer_name, money, span};
 pub const REPEAT_REASON: &str = "it may repeat a paid invoice that the database has lost";
 /// Begins the reason with which a worker holds an invoice after a restore.
 pub const HOLD_REASON: &str = "a payment from before the restore is still running";
-
-/// Begins the reason with which a worker asks whether a payment that names the invoice counts.
-const DOUBTFUL_PAYMENT: &str = "a payment names this invoice, but ";
 
 /// Begins the last part of a note. The code of the newest decline follows.
 const DECLINED: &str = "declined: ";
@@ -94,22 +91,6 @@ pub fn held_payment(reason: &str) -> Option<&str> {
 /// Whether a worker has postponed a row with this reason because it may replace another row.
 pub fn is_about_copy(reason: &str) -> bool {
     reason.starts_with("it may replace ") || reason.starts_with("it looks like the paid row ")
-}
-
-/// Returns the reason that asks whether this payment counts. `doubt` continues the sentence.
-pub fn doubtful_payment_question(payment: &str, doubt: &str) -> String {
-    format!("{DOUBTFUL_PAYMENT}{doubt}: {payment}")
-}
-
-/// Returns the payment of a [`doubtful_payment_question`]. None: it is another reason.
-pub fn doubtful_payment(reason: &str) -> Option<&str> {
-    let (_, payment) = reason.strip_prefix(DOUBTFUL_PAYMENT)?.split_once(": ")?;
-    Some(payment)
-}
-
-/// Returns the payments about which the reason asks, whether they name the invoice or none.
-pub fn payments_in_question(reason: &str) -> Vec<&str> {
-    doubtful_payment(reason).map_or_else(|| unnamed::payments_in(reason), |payment| vec![payment])
 }
 
 /// Returns the note without its part that names the amount due.

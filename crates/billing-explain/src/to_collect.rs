@@ -30,13 +30,6 @@ impl InvoiceFacts {
         self.sums_question().is_some()
             || !self.unrecorded_news().is_empty()
             || self.has_unclear_payment()
-            || self.has_doubtful_payment()
-    }
-
-    /// Whether only a payment that names the invoice, and may not count, puts its sums in question.
-    /// The ledger's totals do not know that question, and count the amount as due.
-    pub fn has_doubtful_payment(&self) -> bool {
-        self.sums_question().is_none() && !self.payments_in_question().is_empty()
     }
 
     /// Whether a payment counts as running, although its newest news may be its success.
@@ -66,9 +59,6 @@ impl InvoiceFacts {
         if self.has_unclear_payment() {
             return Some("it is unclear whether a payment has succeeded.".to_owned());
         }
-        if self.has_doubtful_payment() {
-            return Some(format!("{}.", self.reason));
-        }
         Some(match self.sums_question()? {
             SumsQuestion::Finding => {
                 let collection = self.message().collection.iter();
@@ -80,7 +70,7 @@ impl InvoiceFacts {
             }
             SumsQuestion::InvoiceChanged => "its application has stated another debt.".to_owned(),
             SumsQuestion::NoPaymentFound => "the look-ups may have missed payments.".to_owned(),
-            SumsQuestion::UnnamedPayment => format!("{}.", self.reason),
+            SumsQuestion::PaymentInQuestion => format!("{}.", self.reason),
             SumsQuestion::BooksDiffer => {
                 "your database differs from billingd, which asks for the total if that lasts for an \
                  hour."
@@ -122,7 +112,7 @@ impl InvoiceFacts {
             is_changed: self.person_reason() == Some(PersonReason::InvoiceChanged)
                 && self.cause() != Some(Cause::OpenSum),
             may_lack_payments: self.person_reason() == Some(PersonReason::NoPaymentFound),
-            has_unnamed_payment: !self.unnamed_payments().is_empty(),
+            has_payment_in_question: !self.payments_in_question().is_empty(),
             books_differ: self.books().is_some_and(|books| books.differs),
         };
         matters.sums_question()

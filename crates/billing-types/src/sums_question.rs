@@ -15,8 +15,8 @@ pub enum SumsQuestion {
     InvoiceChanged,
     /// The application's look-ups may have missed payments.
     NoPaymentFound,
-    /// The customer has paid the amount due, and the payment names no invoice.
-    UnnamedPayment,
+    /// A payment that the ledger lacks may have paid the invoice.
+    PaymentInQuestion,
     /// The row differs from the ledger. That becomes a next step if it lasts for an hour.
     BooksDiffer,
 }
@@ -31,8 +31,8 @@ pub struct OpenMatters {
     pub is_changed: bool,
     /// The invoice needs a person because its look-ups may have missed payments.
     pub may_lack_payments: bool,
-    /// A gate has asked the question of [`crate::unnamed`].
-    pub has_unnamed_payment: bool,
+    /// A gate has asked a question of [`crate::unnamed`].
+    pub has_payment_in_question: bool,
     pub books_differ: bool,
 }
 
@@ -48,8 +48,8 @@ impl OpenMatters {
             Some(SumsQuestion::InvoiceChanged)
         } else if self.may_lack_payments {
             Some(SumsQuestion::NoPaymentFound)
-        } else if self.has_unnamed_payment {
-            Some(SumsQuestion::UnnamedPayment)
+        } else if self.has_payment_in_question {
+            Some(SumsQuestion::PaymentInQuestion)
         } else if self.books_differ {
             Some(SumsQuestion::BooksDiffer)
         } else {

@@ -650,6 +650,8 @@ async fn a_plain_retry_does_not_repeat_the_final_decline_of_a_named_card() -> Re
         &words,
     )
     .await?;
+    let bulk = "invoice requeue --status FAILED --reason again --yes";
+    billingctl(&test.cluster, bulk, 1, &words).await?;
     test.wait_for_status("inv-1", "failed").await?;
     test.operate("invoice retry inv-1 --default-method").await?;
     test.wait_for_status("inv-1", "paid").await?;

@@ -50,8 +50,10 @@ impl Ledger {
             .as_ref()
             .and_then(|notes| notes.reason.as_ref());
         let matters = OpenMatters {
-            has_unnamed_payment: is_held
-                && reason.is_some_and(|reason| !unnamed::payments_in(reason.as_str()).is_empty()),
+            has_payment_in_question: is_held
+                && reason.is_some_and(|reason| {
+                    !unnamed::payments_in_question(reason.as_str()).is_empty()
+                }),
             step: next_step_for_readers(self, invoice).map(|step| step.kind),
             has_finding: invoice.extension.has_finding.is_some(),
             is_changed: asks_about_version(invoice)

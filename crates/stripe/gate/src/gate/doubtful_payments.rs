@@ -3,14 +3,17 @@
 //!
 //! A *job* is one charge under a lease. A *finding* is what the gate has learned about its attempt.
 
-use billing_explain::prose::doubtful_payment_question;
-use billing_proto::v1;
+use billing_proto::{Failure, v1};
+use billing_types::unnamed::doubtful_payment_question;
+use billing_types::{AuditRecord, Bill};
 
 use super::entries::FoundPayment;
+use super::invoice_matching::PaymentTarget;
 use super::unnamed_payments::{answered_payments, known_since_s};
 use super::{ChargeJob, Finding, Gate};
+use crate::client::bill_of;
 use crate::port::LedgerPort;
-use crate::recorded::{entry_of, struck_id};
+use crate::recorded::{debt, entry_of, struck_id};
 use crate::transactions::ReturnKind;
 
 /// Whether a payment that the search has found counts for the invoice.
@@ -23,12 +26,7 @@ pub(super) enum PaymentStanding {
 }
 
 impl Gate {
-    /// Decides whether the gate may record the payment without a person. It may not if the ledger
-    /// lacks the payment, and one of these holds:
-    ///
-    /// - All of it was refunded. That may have been a gift, or the customer has used a wrong card.
-    /// - It is over a year older than the due date, or a guest has made it long before that date.
-    ///   It may be a deposit, or belong to another debt with the same id.
+    /// Decides whether a lease holder may record the payment without a person.
     pub(super) async fn standing_of(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -41,16 +39,7 @@ impl Gate {
         }
         let history = job.ledger.history(&job.bill.invoice).await;
         let history = history.map_err(|failure| self.unreadable(job, failure.to_string()))?;
-        let is_by_guest = found.paid_by.customer().is_none();
-        let doubt = if charge.created < self.search_from(job.bill) {
-            "is over a year old"
-        } else if charge.is_by_billingd() {
-            return Ok(PaymentStanding::Counts);
-        } else if found.is_returned_by(&[ReturnKind::Refund]) {
-            "was refunded in full"
-        } else if is_by_guest && charge.created < known_since_s(job.bill, &history) {
-            "a guest has made it long before the due date"
-        } else {
+        let Some(doubt) = self.doubt_about(found, job.bill, &history) else {
             return Ok(PaymentStanding::Counts);
         };
         let payment = charge.reference();
@@ -59,5 +48,53 @@ impl Gate {
         } else {
             PaymentStanding::InQuestion(doubtful_payment_question(payment, doubt))
         })
+    }
+
+    /// Whether a webhook or a reconciliation must not record a new payment, because the invoice has
+    /// money due, and its next charge asks a person about that payment.
+    pub(super) async fn is_left_to_person(
+        &self,
+        ledger: &impl LedgerPort,
+        target: &PaymentTarget,
+        found: &FoundPayment,
+    ) -> Result<bool, Failure> {
+        let recorded = &target.recorded;
+        let is_due = recorded.balance.iter().any(|sums| sums.due_minor > 0);
+        if !is_due || found.charge.is_by_billingd() {
+            return Ok(false);
+        }
+        // No charge asks about a payment for several invoices. Its split is a question already.
+        if !target.others.is_empty() {
+            return Ok(found.is_returned_by(&[ReturnKind::Refund]));
+        }
+        let Some(bill) = debt(recorded).and_then(|debt| bill_of(debt).ok()) else {
+            return Ok(false);
+        };
+        let history = ledger.history(&target.invoice).await?;
+        Ok(self.doubt_about(found, &bill, &history).is_some())
+    }
+
+    /// Says why only a person knows whether the payment pays the bill. A refund may have been a
+    /// gift, or the customer has used a wrong card. An old payment may be a deposit, or belong to
+    /// another debt with the same id.
+    fn doubt_about(
+        &self,
+        found: &FoundPayment,
+        bill: &Bill,
+        history: &[AuditRecord],
+    ) -> Option<&'static str> {
+        let charge = &found.charge;
+        let is_by_guest = found.paid_by.customer().is_none();
+        if charge.created < self.search_from(bill) {
+            Some("is over a year old")
+        } else if charge.is_by_billingd() {
+            None
+        } else if found.is_returned_by(&[ReturnKind::Refund]) {
+            Some("was refunded in full")
+        } else if is_by_guest && charge.created < known_since_s(bill, history) {
+            Some("a guest has made it long before the due date")
+        } else {
+            None
+        }
     }
 }

@@ -3,13 +3,12 @@
 //! use this file. It sends no charge, and each step can be repeated. The ledger decides what the
 //! entries mean.
 
-use billing_explain::prose::doubtful_payment;
 use billing_proto::{Failure, v1};
 use billing_types::limits::LISTED_INVOICES_MAX;
 use billing_types::{
-    AmountMinor, AttemptOutcome, AuditEvent, Awaited, Charged, EntryKind, FencingToken,
-    IdempotencyKey, InvoiceId, InvoiceStatus, LostDispute, ObjectId, PayingCustomer,
-    RecordCustomerPayment, RecordEntry, RecordMoney, Reference, Rejection, WallTime,
+    AmountMinor, AttemptOutcome, Awaited, Charged, EntryKind, FencingToken, IdempotencyKey,
+    InvoiceId, InvoiceStatus, LostDispute, ObjectId, PayingCustomer, RecordCustomerPayment,
+    RecordEntry, RecordMoney, Reference, Rejection, WallTime,
 };
 
 use super::Gate;
@@ -38,7 +37,7 @@ pub(super) enum IgnoreReason {
     OtherCustomer,
     /// The payment names another customer, and the invoice has got a finding instead of an entry.
     OtherDebt,
-    /// A gate has asked a person whether the payment counts.
+    /// The next charge asks a person whether the payment counts.
     LeftToPerson,
 }
 
@@ -186,8 +185,8 @@ impl Gate {
     /// refunds and disputes. A gate in test mode ignores the payments of an invoice that is charged
     /// in live mode.
     ///
-    /// It does not compare the charge's customer with the payer, as
-    /// [`Gate::record_compared_charge`] does.
+    /// `payer` is the result of [`Gate::compare_payer`]. The ledger asks an operator about another
+    /// customer's payment.
     ///
     /// Needs no lease. After `TryLater` a part may be recorded, and a repeat completes it. After
     /// `Unusable` nothing has changed.
@@ -197,19 +196,7 @@ impl Gate {
         invoice: &InvoiceId,
         charge: &ProviderCharge,
         returns: &[ProviderReturn],
-    ) -> Result<Receipt, EventError> {
-        self.record_compared_charge(ledger, invoice, charge, returns, PayerMatch::NotCompared)
-            .await
-    }
-
-    /// Records a payment as [`Gate::record_charge`] does, with the result of
-    /// [`Gate::compare_payer`]. The ledger asks an operator about another customer's payment.
-    pub async fn record_compared_charge(
-        &self,
-        ledger: &impl LedgerPort,
-        invoice: &InvoiceId,
-        charge: &ProviderCharge,
-        returns: &[ProviderReturn],
+        paid_by: &PaidBy,
         payer: PayerMatch,
     ) -> Result<Receipt, EventError> {
         let recorded = read_or_empty(ledger, invoice).await?;
@@ -219,7 +206,7 @@ impl Gate {
         };
         let found = FoundPayment {
             charge: charge.clone(),
-            paid_by: PaidBy::default(),
+            paid_by: paid_by.clone(),
             returns: returns.to_vec(),
             is_debit: false,
         };
@@ -284,7 +271,7 @@ impl Gate {
         // A lease holder has just judged the payment itself.
         if known.is_none()
             && token == FencingToken::NONE
-            && is_left_to_person(ledger, invoice, recorded, found).await?
+            && Box::pin(self.is_left_to_person(ledger, target, found)).await?
         {
             return Ok(Some(IgnoreReason::LeftToPerson));
         }
@@ -590,32 +577,4 @@ pub(super) fn reference(id: &ObjectId) -> Result<Reference, Failure> {
 
 pub(super) fn not_applied(why: impl ToString) -> Failure {
     Failure::NotApplied(tonic::Status::unavailable(why.to_string()))
-}
-
-/// Whether the invoice still has money due, and another program's payment is refunded in full, or a
-/// gate has asked a person about it. A webhook or a reconciliation must then not record the payment
-/// in place of that person.
-async fn is_left_to_person(
-    ledger: &impl LedgerPort,
-    invoice: &InvoiceId,
-    recorded: &v1::InvoiceBalance,
-    found: &FoundPayment,
-) -> Result<bool, Failure> {
-    let charge = &found.charge;
-    let is_due = recorded.balance.iter().any(|sums| sums.due_minor > 0);
-    if is_due && !charge.is_by_billingd() && found.is_returned_by(&[ReturnKind::Refund]) {
-        return Ok(true);
-    }
-    let has_attempts = recorded.invoice.iter().any(|read| read.attempts > 0);
-    if !(is_due && has_attempts) {
-        return Ok(false);
-    }
-    let history = ledger.history(invoice).await?;
-    Ok(history.iter().any(|record| match &record.what {
-        AuditEvent::NotCharged {
-            reason: Some(reason),
-            ..
-        } => doubtful_payment(reason.as_str()) == Some(charge.reference()),
-        _ => false,
-    }))
 }

@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use billing_explain::prose::payments_in_question;
 use billing_proto::v1;
 use billing_types::limits::RETRY_IN_MS_MAX;
 use billing_types::{AuditEvent, AuditRecord, Bill, Detail, unnamed};
@@ -139,7 +138,7 @@ pub(super) fn answered_payments(history: &[AuditRecord]) -> BTreeSet<&str> {
     for record in history {
         match &record.what {
             AuditEvent::NotCharged { code, reason, .. } if code.as_str() == unnamed::CODE => {
-                asked = payments_in_question(reason.as_ref().map_or("", Detail::as_str));
+                asked = unnamed::payments_in_question(reason.as_ref().map_or("", Detail::as_str));
             }
             AuditEvent::RetriedNow { .. } | AuditEvent::Requeued { .. } => {
                 answered.extend(asked.drain(..));

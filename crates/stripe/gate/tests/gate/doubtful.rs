@@ -29,6 +29,11 @@ async fn an_old_payment_counts_only_if_a_person_records_it() {
     for (by_guest, days_ago, doubt) in [(false, 395, "over a year old"), (true, 26, "a guest")] {
         for (counts, rest) in [(true, 1100), (false, 1500)] {
             let (world, gate, deposit) = with_deposit(by_guest, days_ago).await;
+            // A reconciliation decides nothing in that person's place.
+            assert!(matches!(
+                record(&world, &deposit).await,
+                Receipt::Ignored(_)
+            ));
             assert_eq!(collect(&world, &gate).await, (Status::Pending, vec![400]));
             world.assert_held("inv-1", doubt);
             world.assert_held("inv-1", &deposit);

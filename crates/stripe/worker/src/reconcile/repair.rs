@@ -137,8 +137,15 @@ impl Repairer<'_> {
         let gate = self.gate;
         let client = self.client;
         let payer = known.payer.clone();
-        gate.record_compared_charge(client, self.id, charge, &known.returns, payer)
-            .await?;
+        gate.record_charge(
+            client,
+            self.id,
+            charge,
+            &known.returns,
+            &known.paid_by,
+            payer,
+        )
+        .await?;
         if self.case.is_unknown_debit(known) {
             let entry = ledger.entry_of(charge);
             let id = entry.map_or(charge.reference(), |entry| &entry.entry_id);

@@ -112,18 +112,13 @@ impl Overview {
         Ok(())
     }
 
-    /// The report's sums for people add up the amount that each invoice shows. They also have the
-    /// amount behind a worker's question that the ledger does not know.
+    /// The report's sums for people add up the amount that each invoice shows.
     fn check_sums_for_people(&self) -> Result<()> {
         let shown: i64 = self
             .invoices
             .iter()
             .filter(|invoice| summary(invoice).is_some())
-            .filter_map(|invoice| {
-                let facts = InvoiceFacts::from(invoice.clone()?);
-                let in_total = facts.has_doubtful_payment().then(|| facts.open_minor());
-                facts.to_collect().or(in_total)
-            })
+            .filter_map(|invoice| InvoiceFacts::from(invoice.clone()?).to_collect())
             .sum();
         let sum =
             |amounts: &[v1::AmountDue]| amounts.iter().map(|due| due.amount_minor).sum::<i64>();
@@ -444,10 +439,12 @@ fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> 
             .windows(2)
             .any(|pair| pair[1].amount > pair[0].amount);
     let has_fee_left = has_fee && payments().any(|payment| payment.ours && payment.has_succeeded());
-    let has_refunded_payment =
-        payments().any(|payment| !payment.ours && payment.refunded == payment.amount);
+    let facts = InvoiceFacts::from(ending.in_ledger.clone().unwrap_or_default());
     match reason {
-        PersonReason::Held if has_refunded_payment => true,
+        PersonReason::Held if let Some(id) = facts.payments_in_question().first() => shop
+            .payments
+            .find(id)
+            .is_some_and(|payment| !payment.ours && payment.refunded == payment.amount),
         PersonReason::Question => ending.step().is_some(),
         PersonReason::OpenDispute => payments().any(|payment| !payment.open_disputes.is_empty()),
         PersonReason::RepeatDiffers => shop.application.has_higher_call.contains(&nth),

@@ -65,7 +65,7 @@ impl Ending<'_> {
             .is_some_and(|collection| !collection.findings.is_empty());
         let facts = InvoiceFacts::from(self.in_ledger.clone().unwrap_or_default());
         self.person_reason().is_some()
-            && (self.step().is_some() || has_finding || facts.has_doubtful_payment())
+            && (self.step().is_some() || has_finding || !facts.payments_in_question().is_empty())
     }
 
     /// Checks the amount of the step. Returns the exemption that it needs to pass.
