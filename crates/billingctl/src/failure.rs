@@ -3,6 +3,7 @@
 
 use std::io;
 
+use billing_access::STRANGER_REFUSAL;
 use billing_env::MissingPrograms;
 use billing_explain::{prose::without_method, refusal::in_words};
 use billing_proto::Failure;
@@ -164,6 +165,9 @@ impl From<Failure> for Problem {
                 let next = match status.code() {
                     Code::Unimplemented => {
                         "the server is of another version: compare `billingctl --version` with `cluster status`"
+                    }
+                    Code::Unauthenticated if status.message() == STRANGER_REFUSAL => {
+                        "run this command as the node's Unix user, or with sudo"
                     }
                     // The message says which certificate or token is needed.
                     Code::Unauthenticated => LOAD_SETTINGS,

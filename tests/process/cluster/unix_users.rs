@@ -1,6 +1,6 @@
 //! A node without certificates or token hashes serves only its own Unix user and root.
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use billing_client::{Client, Token};
 use billing_testkit::harness::dev::{Dev, dev};
 use billing_testkit::harness::{
@@ -8,29 +8,19 @@ use billing_testkit::harness::{
 };
 use billing_testkit::http::Request;
 use billing_testkit::require;
-use rustix::process::{Uid, geteuid};
+use rustix::process::geteuid;
 use serde_json::json;
 use tokio::io::AsyncReadExt;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::shared::token_cluster::TokenCluster;
+use crate::shared::unix_user::{OTHER_USER, as_user};
 
-const OTHER_USER: u32 = 64_002;
 const WORKER_USER: u32 = 64_003;
 const REFUSAL: &str = "serves only the Unix user who runs it, and root";
 const GET_STATUS: &str = "/billing.v1.ClusterService/GetStatus";
 const HELLO: &str = "/raft.v1.RaftService/Hello";
-
-/// Runs `work` on a thread of this Unix user, who then owns the sockets that it opens.
-fn as_user<T: Send>(uid: u32, work: impl AsyncFnOnce() -> Result<T> + Send) -> Result<T> {
-    let run = || {
-        rustix::thread::set_thread_uid(Uid::from_raw(uid))?;
-        let mut runtime = tokio::runtime::Builder::new_current_thread();
-        runtime.enable_all().build()?.block_on(work())
-    };
-    std::thread::scope(|scope| scope.spawn(run).join()).map_err(|_| anyhow!("a check failed"))?
-}
 
 /// Calls a gRPC method with an empty message, and returns the status of the answer.
 async fn call(address: &str, method: &'static str) -> Result<Status> {

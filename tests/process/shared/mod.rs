@@ -13,4 +13,5 @@ pub mod random;
 pub mod service;
 pub mod tls;
 pub mod token_cluster;
+pub mod unix_user;
 pub mod worker;

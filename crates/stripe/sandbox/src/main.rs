@@ -131,7 +131,8 @@ struct Args {
     /// copy of real data can be charged.
     #[arg(long, default_value = "stripe-ids", value_name = "WHICH")]
     create_payers: CreatePayers,
-    /// Log filter for stderr, in the syntax of RUST_LOG.
+    /// Log level on stderr: error, warn, info, debug or trace. Levels of modules may follow, as in
+    /// `info,hyper=debug`.
     #[arg(
         long,
         env = "BILLING_SANDBOX_LOG",

@@ -10,9 +10,31 @@ use billing_testkit::harness::dev::{Dev, dev};
 use billing_testkit::harness::steps::command;
 use billing_testkit::harness::{Signal, binary, run};
 use billing_testkit::http::Request;
-use billing_testkit::{books, require_command};
-use rustix::process::kill_process;
+use billing_testkit::{books, require, require_command};
+use rustix::process::{geteuid, kill_process};
 use serde_json::{Value, json};
+
+use crate::shared::unix_user::{OTHER_USER, as_user};
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn the_workers_api_refuses_a_second_user() -> Result<()> {
+    if !require("root", geteuid().is_root()) {
+        return Ok(());
+    }
+    let folder = tempfile::tempdir()?;
+    let running = Dev::start(folder.path(), dev(&binary("billingctl")?, "")).await?;
+    let api = running.address("api")?;
+    let read = async || Request::new("GET /v1/invoices/inv-1").send(&api).await;
+    as_user(OTHER_USER, async || {
+        let response = read().await?;
+        assert_eq!(response.status, 403, "{response}");
+        assert!(response.body.contains("--api-token-hashes"), "{response}");
+        Request::new("GET /livez").send(&api).await?.ok()
+    })?;
+    assert_eq!(read().await?.status, 404);
+    running.stop().await
+}
 
 #[tokio::test]
 #[ignore = "needs curl"]

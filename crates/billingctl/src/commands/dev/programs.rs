@@ -158,6 +158,9 @@ impl Programs {
         if let Some(webhooks) = webhooks {
             webhooks.pass_to(&mut command, "--webhook-listen");
         }
+        if NODES_ARE_INSECURE {
+            command.arg("--insecure");
+        }
         if folder.setup.retry_new_method {
             command.arg("--retry-new-method");
         }

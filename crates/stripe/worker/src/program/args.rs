@@ -79,7 +79,8 @@ pub struct Args {
     /// continues the slower ones.
     #[arg(long, env = "BILLING_WORKER_GRACE", default_value = "5s", value_name = "TIME", value_parser = humantime::parse_duration)]
     grace: Duration,
-    /// Log filter for stderr, in the syntax of RUST_LOG.
+    /// Log level on stderr: error, warn, info, debug or trace. Levels of modules may follow, as in
+    /// `info,hyper=debug`.
     #[arg(
         long,
         env = "BILLING_WORKER_LOG",
@@ -134,7 +135,7 @@ pub struct ProviderArgs {
     )]
     provider_url: String,
     /// Allow plain HTTP to a provider on another machine, and for webhooks and API calls from other
-    /// machines.
+    /// machines. Without tokens, let every user of this machine call the API.
     #[arg(long)]
     pub insecure: bool,
     /// Trust the certificates in this PEM file instead of the public CAs.

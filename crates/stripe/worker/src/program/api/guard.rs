@@ -1,5 +1,5 @@
 //! Identifies the caller of a request, and checks the caller's role. With a token file, a request
-//! needs a token. Without one, it must come from a program on this machine.
+//! needs a token. Without one, it must come from a program of the worker's Unix user, or of root.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use axum::response::Response;
 use axum::routing::MethodRouter;
 use axum::{Extension, Router};
 use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine};
-use billing_access::{Access, Principal, Role};
+use billing_access::{Access, Origin, Principal, Role};
 use billing_env::loopback_or_insecure;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
@@ -50,9 +50,16 @@ pub enum Caller {
 
 impl Caller {
     /// Identifies the caller by its token, or fails with status 401. Without `access`, it accepts
-    /// only a program that calls the worker as localhost. A web page or a live Stripe key then gets
-    /// 403.
-    pub fn identify(access: Option<&Access>, headers: &HeaderMap) -> Result<Caller, Problem> {
+    /// only a program that calls the worker as localhost. Another Unix user, a web page or a live
+    /// Stripe key then gets 403.
+    pub fn identify(access: Option<&Access>, request: &Request) -> Result<Caller, Problem> {
+        let origin = request.extensions().get::<Origin>();
+        if origin.is_some_and(|origin| origin.is_stranger) {
+            let why = "this worker serves only the Unix user who runs it, and root. To serve others, \
+                start it with --api-token-hashes, or trust everybody with --insecure";
+            return Err(Problem::new(ProblemKind::Forbidden, why));
+        }
+        let headers = request.headers();
         let Some(access) = access else {
             check_local_program(headers)?;
             return Ok(Caller::Local);

@@ -24,7 +24,7 @@ use axum::Router;
 use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
 use axum::response::IntoResponse;
-use billing_access::{Access, TokenFile};
+use billing_access::{Access, LocalUsers, TokenFile};
 use billing_env::loopback_or_insecure;
 use billing_gate::MetadataKey;
 use billing_observe::{HttpServer, probes};
@@ -119,12 +119,21 @@ impl ApiArgs {
             .context("--api-cert")?;
         let scheme = if tls.is_some() { "https" } else { "http" };
 
+        let mut users = None;
+        if callers.is_none() && tls.is_none() && !insecure {
+            users = Some(local_users().await.context(
+                "this system does not tell which Unix user calls the API, as Linux does: pass \
+                 --api-token-hashes, or trust every user with --insecure",
+            )?);
+        }
+
         let invoice_key = worker.gate.looks().invoice_key.clone();
         let is_ready = move || ready(readiness(&worker.tally, None));
         let router = router(api, callers.clone(), invoice_key, metrics)?.merge(probes(is_ready));
         let accept = move |listener| {
             Acceptor::new(listener, clock, "API", CONNECTIONS_MAX)
                 .tls(tls, Port::Http)
+                .local_users(users, Port::Http)
                 .with_origins()
         };
         let server = HttpServer::start(address, CONNECTIONS_MAX, accept, router)
@@ -158,6 +167,12 @@ impl ApiArgs {
     }
 }
 
+/// Returns this process's user and root, once the system has told the owner of a socket.
+async fn local_users() -> std::io::Result<LocalUsers> {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+    LocalUsers::new(listener.local_addr()?).await
+}
+
 /// Returns the whole API. It counts each request and identifies its caller. Then it passes the
 /// request to `stripe.rs` or to a route of the JSON API, which check the caller's role.
 fn router(
@@ -169,7 +184,7 @@ fn router(
     let routes = routes::router(api.clone())?;
     let dispatch = move |mut request: Request, next: Next| {
         let counted = metrics.begin(&request, api.clock.clone());
-        let caller = Caller::identify(access.as_deref(), request.headers());
+        let caller = Caller::identify(access.as_deref(), &request);
         let api = api.clone();
         let invoice_key = invoice_key.clone();
         async move {
