@@ -32,7 +32,7 @@ fn a_history_finds_each_chunk_once_however_far_the_index_is() -> Result<(), Stor
         )
     });
     let nowhere = ArchivePosition::default();
-    archive.append(&chunks.collect::<Vec<_>>(), nowhere)?;
+    let chunks: Vec<_> = chunks.collect();
     let derive: DeriveIndexFields = |_, key| {
         let keys: Vec<_> = (!key.is_empty())
             .then(|| key.to_vec())
@@ -43,7 +43,13 @@ fn a_history_finds_each_chunk_once_however_far_the_index_is() -> Result<(), Stor
             ..IndexFields::default()
         })
     };
-    while archive.indexed()?.audit < 150 {
+    let mut chunks = chunks.chunks(20);
+    loop {
+        let more_rows = chunks.next().unwrap_or_default();
+        archive.append(more_rows, nowhere)?;
+        let last = archive
+            .search_back(ArchiveTable::Audit, 0..148, 1, |_| true)?
+            .0[0];
         let mut found = Vec::new();
         let mut more = Some(148);
         while let Some(before) = more {
@@ -51,10 +57,18 @@ fn a_history_finds_each_chunk_once_however_far_the_index_is() -> Result<(), Stor
             found.extend(page.0);
             more = page.1;
         }
-        assert_eq!(found, (1..148).rev().step_by(2).collect::<Vec<_>>());
+        assert_eq!(
+            found,
+            (1..=last)
+                .filter(|first| first % 2 == 1)
+                .rev()
+                .collect::<Vec<_>>()
+        );
+        if more_rows.is_empty() {
+            return Ok(());
+        }
         archive.append_and_index(&[], nowhere, derive)?;
     }
-    Ok(())
 }
 
 #[test]

@@ -3,8 +3,9 @@
 use redb::{ReadTransaction, ReadableTable, TableDefinition};
 
 use super::health::ArchiveStage;
+use super::index::{IndexProgress, SUMS};
 use super::names::{NAMES, NAMES_BY_KEY};
-use super::{Archive, ArchiveTable, SUMS, indexed_in, open, position_in};
+use super::{Archive, ArchiveTable, open, position_in};
 use crate::StoreError;
 
 /// One step reads about this much. Each entry counts as [`ENTRY_COST_BYTES`] more than it has.
@@ -50,7 +51,7 @@ impl Archive {
                 7 => check_keys(transaction, NAMES_BY_KEY.runs, from)?,
                 _ => {
                     position_in(transaction)?;
-                    indexed_in(transaction)?;
+                    IndexProgress::stored_in(transaction)?;
                     return Ok(None);
                 }
             };

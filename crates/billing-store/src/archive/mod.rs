@@ -3,8 +3,9 @@
 //! index that is derived from them.
 //!
 //! This file reads and writes rows. A *row* here is one archived record, and `records` has its
-//! stored form. `search` finds rows in the index, which `names` and `runs` store. The other files
-//! deal with damage: `blocks` and `check` find it, `database` replaces the damaged file, `salvage`
+//! stored form. `index` derives the index, whose newest part is the `segment` in memory, and whose
+//! rest `names` and `runs` store. `search` finds rows in it, with the help of `filters`. The other
+//! files deal with damage: `blocks` and `check` find it, `database` replaces the damaged file, `salvage`
 //! finds its intact rows, and `repair` fills the new one.
 //!
 //! Every call may block. A call that meets damage begins a repair (`archive/repair.rs`), and fails
@@ -14,23 +15,25 @@ mod blocks;
 mod check;
 mod database;
 pub(crate) mod files;
+mod filters;
 pub(crate) mod health;
+mod index;
 mod names;
 mod records;
 mod repair;
 mod runs;
 mod salvage;
 mod search;
+mod segment;
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::BytesMut;
 use parking_lot::Mutex;
 use redb::{
     Database, ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition,
@@ -39,14 +42,18 @@ use redb::{
 
 use self::database::ArchiveDatabase;
 use self::files::{ARCHIVE, ArchiveFolder};
+use self::filters::KeyFilters;
 use self::health::ArchiveStage;
+use self::index::{DeriveSecondFields, SEGMENT_BYTES};
 use self::names::{Destination, NAMES, NAMES_BY_KEY};
+use self::segment::OpenSegment;
 use crate::DiskSpace;
 use crate::StoreError;
-use crate::codec::{self, FolderSeed, KIND_ARCHIVED};
+use crate::codec::{self, FolderSeed};
 use crate::file_system::durable_files::FileLock;
 
 pub use check::ArchiveCheckCursor;
+pub use index::{ArchiveSum, ArchiveSums, DeriveIndexFields, IndexFields, KnownFields};
 pub use search::{ArchivedNames, IndexEntry};
 
 /// Audit records that are kept. Older ones are removed, 1,024 at a time.
@@ -56,12 +63,6 @@ const FREE_BYTES_MIN: u64 = 6 * 1024 * 1024;
 /// The most free space that indexing needs in addition. Each key may change another page of the
 /// index.
 const INDEX_FREE_BYTES_MAX: u64 = 256 * 1024 * 1024;
-/// Older rows of each table that one write adds to the index, beside its own.
-const INDEXED_PER_WRITE: [(ArchiveTable, usize); 2] =
-    [(ArchiveTable::Invoices, 2_048), (ArchiveTable::Audit, 8)];
-/// A write of more audit rows leaves their indexing to later writes. Each lease id may change
-/// another page of the index, so a flood of new ids would otherwise hold up the ledger.
-const AUDIT_ROWS_INDEXED_AT_ONCE_MAX: usize = 8;
 /// The most audit rows that one write removes. That is more than one write usually adds.
 const AUDIT_REMOVED_PER_WRITE: usize = 32;
 const FREE_SPACE_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -75,20 +76,8 @@ type PositionTable = TableDefinition<'static, u8, u64>;
 const INVOICES: RowTable = TableDefinition::new("invoices");
 const AUDIT: RowTable = TableDefinition::new("audit");
 const AUDIT_FILTERS: RowTable = TableDefinition::new("audit filters");
-/// The [`ArchiveSum`] of each name in [`IndexFields::amounts`]. See [`INDEXED_INVOICES`].
-const SUMS: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("sums 3");
 /// The number up to which each table is complete.
 const POSITION: PositionTable = TableDefinition::new("position");
-/// The last row of each table that [`NAMES_BY_KEY`] and [`SUMS`] include.
-const INDEXED: PositionTable = TableDefinition::new("indexed");
-/// The key of the invoices in [`INDEXED`]. A release that derives more keys or other amounts takes
-/// a new key here and a new name for [`SUMS`], and so indexes all invoices again. Versions 0.3 and
-/// 0.4 have the key 0 and the table `sums`, and 0.5 has 3 and `sums 2`. They stay, so those versions
-/// can continue their index.
-const INDEXED_INVOICES: u8 = 4;
-/// The key of the invoices in [`INDEXED`] for [`Archive::start_second_index`]. Version 0.8 has the
-/// key 5, and derives fewer names.
-const INDEXED_SECOND: u8 = 6;
 
 /// The three kinds of rows in the archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -107,14 +96,6 @@ impl ArchiveTable {
             Self::Invoices => INVOICES,
             Self::Audit => AUDIT,
             Self::AuditFilters => AUDIT_FILTERS,
-        }
-    }
-
-    /// The table's key in [`INDEXED`].
-    fn indexed_key(self) -> u8 {
-        match self {
-            Self::Invoices => INDEXED_INVOICES,
-            Self::Audit | Self::AuditFilters => self as u8,
         }
     }
 
@@ -178,58 +159,6 @@ impl ArchivePosition {
     }
 }
 
-/// The fields that the index takes from one row.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct IndexFields {
-    /// As in [`ArchiveRow`].
-    pub name: Vec<u8>,
-    pub tag: u8,
-    /// The row is found by each of these. None contains a zero byte.
-    pub keys: Vec<Vec<u8>>,
-    /// Each amount is added to the sum with this name.
-    pub amounts: Vec<(Vec<u8>, u64)>,
-}
-
-impl IndexFields {
-    /// The entries of the row with this number in [`NAMES_BY_KEY`].
-    fn names(&self, number: u64) -> impl Iterator<Item = Bytes> {
-        self.keys
-            .iter()
-            .map(move |key| names::entry(Some(key), &self.name, number, self.tag))
-    }
-}
-
-/// The fields of a row in both indexes. They must equal the fields that each index derives from the
-/// value, because a repair or a lagging index derives them.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct KnownFields {
-    pub first: IndexFields,
-    /// For [`Archive::start_second_index`].
-    pub second: IndexFields,
-}
-
-/// Computes the index fields from the value of a row, or returns `None` if the value is unreadable.
-/// Must give the same result every time.
-pub type DeriveIndexFields = fn(ArchiveTable, &[u8]) -> Option<IndexFields>;
-
-/// Like [`DeriveIndexFields`], for [`Archive::start_second_index`].
-type DeriveSecondFields = Box<dyn Fn(&[u8]) -> Option<IndexFields> + Send + Sync>;
-
-/// The number and the total of the amounts with one name, over all indexed rows.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct ArchiveSum {
-    pub count: u64,
-    pub amount: u128,
-}
-
-/// All sums at one moment.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct ArchiveSums {
-    /// They include the invoices up to this number.
-    pub last: u64,
-    pub by_name: Vec<(Vec<u8>, ArchiveSum)>,
-}
-
 /// One node's archive. Clones share it.
 #[derive(Clone)]
 pub struct Archive {
@@ -245,6 +174,13 @@ pub struct Archive {
     writes_runs: Arc<AtomicBool>,
     /// See [`Archive::start_second_index`].
     derive_second: Arc<OnceLock<DeriveSecondFields>>,
+    /// May be outdated: see [`Archive::read_index`].
+    segment: Arc<Mutex<Arc<OpenSegment>>>,
+    /// See [`SEGMENT_BYTES`].
+    segment_bytes: usize,
+    /// The size of the rows that this process has read back to index them.
+    older_bytes_read: Arc<AtomicUsize>,
+    filters: Arc<KeyFilters>,
     #[cfg(feature = "sim")]
     write_delay: Option<WriteDelay>,
 }
@@ -279,6 +215,8 @@ impl Archive {
         let database = ArchiveDatabase::open(files, "the simulated archive".into(), seed, 0)?;
         Ok(Self {
             write_delay: Some(write_delay),
+            // So that a short run seals and merges segments.
+            segment_bytes: 2 * 1024,
             ..Self::new(database, seed)
         })
     }
@@ -293,6 +231,10 @@ impl Archive {
             compresses: Arc::default(),
             writes_runs: Arc::default(),
             derive_second: Arc::default(),
+            segment: Arc::default(),
+            segment_bytes: SEGMENT_BYTES,
+            older_bytes_read: Arc::default(),
+            filters: Arc::default(),
             #[cfg(feature = "sim")]
             write_delay: None,
         }
@@ -318,34 +260,6 @@ impl Archive {
     /// Whether [`Archive::start_writing_runs`] was called.
     pub fn writes_runs(&self) -> bool {
         self.writes_runs.load(Ordering::Relaxed)
-    }
-
-    /// Also indexes all invoices under the keys that `derive` returns, from the first row on. These
-    /// keys have their own progress, so the other keys and the sums stay usable meanwhile. Only the
-    /// first call has an effect.
-    pub fn start_second_index(
-        &self,
-        derive: impl Fn(&[u8]) -> Option<IndexFields> + Send + Sync + 'static,
-    ) {
-        self.derive_second.get_or_init(|| Box::new(derive));
-    }
-
-    /// Whether [`Archive::start_second_index`] was called.
-    pub fn has_second_index(&self) -> bool {
-        self.derive_second.get().is_some()
-    }
-
-    /// Returns the number up to which the second index has all invoices. Fails during a repair.
-    pub fn indexed_second(&self) -> Result<u64, StoreError> {
-        self.read(ArchiveStage::Whole, indexed_second_in)
-    }
-
-    fn second_index_lags(&self) -> Result<bool, StoreError> {
-        self.read(ArchiveStage::Salvaging, |transaction| {
-            Ok(self.has_second_index()
-                && self.stage() >= ArchiveStage::Indexing
-                && indexed_second_in(transaction)? < position_in(transaction)?.invoices)
-        })
     }
 
     /// A nearly full disk has no space for merges, without which the runs would pile up.
@@ -406,68 +320,36 @@ impl Archive {
         })
     }
 
-    /// Stores the rows like [`Archive::append`], and extends the index in the same transaction: by
-    /// as many rows, and by some more if it lags. Also removes some audit rows beyond the newest
+    /// Stores the rows like [`Archive::append`], and then extends the index: by these rows, and by
+    /// a segment of older ones if it lags. Also removes some audit rows beyond the newest
     /// [`AUDIT_KEPT_MAX`] records. Returns true if the index still lags; the caller should then
     /// call again, with or without rows.
     ///
-    /// The index stays behind while the disk is nearly full or audit rows arrive in bulk, and stops
-    /// before an unreadable row. While a repair has not restored all rows, this only stores `rows`,
-    /// and remembers `position` for [`Archive::finish_fetching`].
+    /// The index stays behind while the disk is nearly full, and stops before an unreadable row.
+    /// While a repair has not restored all rows, this only stores `rows`, and remembers `position`
+    /// for [`Archive::finish_fetching`].
     pub fn append_and_index(
         &self,
         rows: &[ArchiveRow],
         position: ArchivePosition,
         derive: DeriveIndexFields,
     ) -> Result<bool, StoreError> {
-        retry_after_damage(|| {
-            let may_index = self.has_space_to_index();
-            if rows.is_empty()
-                && !(may_index && (self.index_lags()? || self.second_index_lags()?))
-            {
-                return Ok(false);
+        let store = |transaction: &WriteTransaction| {
+            self.insert(transaction, rows)?;
+            if self.stage() < ArchiveStage::Indexing {
+                // Position and index must not pass the rows that the repair has yet to store.
+                self.repair.lock().note_appended(position);
+                return Ok(());
             }
-            self.write(|transaction| {
-                self.insert(transaction, rows)?;
-                if self.stage() < ArchiveStage::Indexing {
-                    // Position and index must not pass the rows that the repair has yet to store.
-                    self.repair.lock().note_appended(position);
-                    return Ok(false);
-                }
-                advance(transaction, position)?;
-                self.remove_old_audit(transaction, position.audit, derive)?;
-                // A repair ends only when the index has caught up.
-                let may_defer = self.stage() == ArchiveStage::Whole;
-                let known: BTreeMap<_, _> = rows
-                    .iter()
-                    .filter_map(|row| Some(((row.table, row.number), row.known_fields.as_ref()?)))
-                    .collect();
-                let mut lags = false;
-                for (table, more) in INDEXED_PER_WRITE.into_iter().filter(|_| may_index) {
-                    let added = rows.iter().filter(|row| row.table == table).count();
-                    let is_bulk = added > AUDIT_ROWS_INDEXED_AT_ONCE_MAX;
-                    if table == ArchiveTable::Audit && is_bulk && may_defer {
-                        lags = true;
-                        continue;
-                    }
-                    let max = more + added;
-                    let first = |number, value: &[u8]| match known.get(&(table, number)) {
-                        Some(known) => Some(Cow::Borrowed(&known.first)),
-                        None => derive(table, value).map(Cow::Owned),
-                    };
-                    lags |= self.index(transaction, table, table.indexed_key(), max, first)? == max;
-                    if let (ArchiveTable::Invoices, Some(derive_second)) =
-                        (table, self.derive_second.get())
-                    {
-                        let second = |number, value: &[u8]| match known.get(&(table, number)) {
-                            Some(known) => Some(Cow::Borrowed(&known.second)),
-                            None => derive_second(value).map(Cow::Owned),
-                        };
-                        lags |= self.index(transaction, table, INDEXED_SECOND, max, second)? == max;
-                    }
-                }
-                Ok(lags)
-            })
+            advance(transaction, position)?;
+            self.remove_old_audit(transaction, position.audit, derive)?;
+            self.continue_merges(transaction, rows.iter().map(ArchiveRow::bytes).sum())
+        };
+        retry_after_damage(|| {
+            if !rows.is_empty() {
+                self.write(store)?;
+            }
+            self.extend_index(rows, derive)
         })
     }
 
@@ -546,11 +428,19 @@ impl Archive {
                 stored.insert(row.number, row.record.as_slice())?;
             }
         }
-        let entries = rows
+        let mut buffer = BytesMut::new();
+        let mut entries: Vec<_> = rows
             .iter()
             .filter(|row| row.table == ArchiveTable::Invoices)
-            .map(|row| names::entry(None, &row.name, row.number, row.tag));
-        NAMES.insert(transaction, self.destination(), entries.collect())
+            .map(|row| names::entry(&mut buffer, None, &row.name, row.number, row.tag))
+            .collect();
+        entries.sort_unstable();
+        entries.dedup();
+        NAMES.insert(transaction, self.destination(), &entries)?;
+        if self.destination() == Destination::Run {
+            NAMES.merge(transaction, entries.iter().map(|entry| entry.len()).sum())?;
+        }
+        Ok(())
     }
 
     /// Removes the audit rows that are too far below `newest`, with their keys. A node that has
@@ -576,81 +466,13 @@ impl Archive {
                 Some(record) => derive(table, &self.unseal(table, number, record.value())?),
                 None => None,
             };
-            entries.extend(derived.unwrap_or_default().names(number));
+            entries.extend(
+                derived
+                    .unwrap_or_default()
+                    .entries(&mut BytesMut::new(), number),
+            );
         }
         NAMES_BY_KEY.remove(transaction, entries)
-    }
-
-    /// Adds up to `max` further rows of the table to the index, and returns how many. `progress` is
-    /// the key in [`INDEXED`]. `fields_of` gets a row's number and value.
-    fn index<'a>(
-        &self,
-        transaction: &WriteTransaction,
-        table: ArchiveTable,
-        progress: u8,
-        max: usize,
-        fields_of: impl Fn(u64, &[u8]) -> Option<Cow<'a, IndexFields>>,
-    ) -> Result<usize, redb::Error> {
-        let mut indexed = transaction.open_table(INDEXED)?;
-        let mut last = indexed.get(progress)?.map_or(0, |last| last.value());
-        let mut count = 0;
-        let mut names = Vec::new();
-        let mut sums: BTreeMap<Vec<u8>, ArchiveSum> = BTreeMap::new();
-        let stored = transaction.open_table(table.rows())?;
-        for row in stored.range(last + 1..)?.take(max) {
-            let (number, record) = row?;
-            let number = number.value();
-            // Also with known fields, the index takes only a row whose checksum is right.
-            let value = self.unseal(table, number, record.value())?;
-            let Some(fields) = fields_of(number, &value) else {
-                if !self.is_stuck.swap(true, Ordering::Relaxed) {
-                    let what = "the archive cannot be indexed: this release cannot read a record";
-                    tracing::error!(?table, after = last, "{what}");
-                }
-                break;
-            };
-            names.extend(fields.names(number));
-            for (name, amount) in &fields.amounts {
-                let sum = sums.entry(name.clone()).or_default();
-                sum.count += 1;
-                sum.amount += u128::from(*amount);
-            }
-            last = number;
-            count += 1;
-        }
-        // A backup leaves out the invoices that were replaced, so the last numbers may have no row.
-        if table == ArchiveTable::Invoices && stored.range(last + 1..)?.next().is_none() {
-            let complete = transaction.open_table(POSITION)?;
-            last = last.max(complete.get(0)?.map_or(0, |number| number.value()));
-        }
-        NAMES_BY_KEY.insert(transaction, self.destination(), names)?;
-        let mut stored = transaction.open_table(SUMS)?;
-        for (name, added) in sums {
-            let before = stored
-                .get(name.as_slice())?
-                .map(|record| self.open_sum(&name, record.value()))
-                .transpose()?
-                .unwrap_or_default();
-            let count = before.count + added.count;
-            let amount = before.amount + added.amount;
-            let body = [count.to_be_bytes().as_slice(), &amount.to_be_bytes()].concat();
-            let record = codec::seal_body(self.seed, &name, KIND_ARCHIVED, &body);
-            stored.insert(name.as_slice(), record.as_slice())?;
-        }
-        indexed.insert(progress, last)?;
-        Ok(count)
-    }
-
-    fn open_sum(&self, name: &[u8], record: &[u8]) -> Result<ArchiveSum, redb::Error> {
-        let read = || {
-            let body = codec::open_record(self.seed, name, KIND_ARCHIVED, record, &self.location);
-            let (count, amount) = body.ok()?.split_first_chunk()?;
-            Some(ArchiveSum {
-                count: u64::from_be_bytes(*count),
-                amount: u128::from_be_bytes(amount.try_into().ok()?),
-            })
-        };
-        read().ok_or_else(|| redb::Error::Corrupted("a sum is damaged".to_owned()))
     }
 
     /// Whether the disk has space for a write to the index. A write cannot change more pages than
@@ -663,47 +485,9 @@ impl Archive {
         })
     }
 
-    fn index_lags(&self) -> Result<bool, StoreError> {
-        self.read(ArchiveStage::Salvaging, |transaction| {
-            if self.stage() < ArchiveStage::Indexing {
-                return Ok(false);
-            }
-            let indexed = indexed_in(transaction)?;
-            let mut lags = indexed.invoices < position_in(transaction)?.invoices;
-            for (rows, last) in [(INVOICES, indexed.invoices), (AUDIT, indexed.audit)] {
-                if let Some(stored) = open(transaction, rows)? {
-                    lags |= stored.range(last + 1..)?.next().is_some();
-                }
-            }
-            Ok(lags)
-        })
-    }
-
     /// Returns the numbers up to which the archive has all rows. Also works during a repair.
     pub fn position(&self) -> Result<ArchivePosition, StoreError> {
         retry_after_damage(|| self.read(ArchiveStage::Salvaging, position_in))
-    }
-
-    /// Returns the numbers up to which the index has all rows. Fails during a repair.
-    pub fn indexed(&self) -> Result<ArchivePosition, StoreError> {
-        self.read(ArchiveStage::Whole, indexed_in)
-    }
-
-    /// Returns the count and the total for each name in [`IndexFields::amounts`], and the last
-    /// invoice that they include. Fails during a repair.
-    pub fn sums(&self) -> Result<ArchiveSums, StoreError> {
-        self.read(ArchiveStage::Whole, |transaction| {
-            let last = indexed_in(transaction)?.invoices;
-            let mut by_name = Vec::new();
-            if let Some(stored) = open(transaction, SUMS)? {
-                for row in stored.iter()? {
-                    let (name, record) = row?;
-                    let sum = self.open_sum(name.value(), record.value())?;
-                    by_name.push((name.value().to_vec(), sum));
-                }
-            }
-            Ok(ArchiveSums { last, by_name })
-        })
     }
 
     /// Returns the value of one row, or `None` if there is no such row. Fails until a repair has
@@ -804,29 +588,6 @@ fn position_in(transaction: &ReadTransaction) -> Result<ArchivePosition, redb::E
         invoices: stored.get(0)?.map_or(0, |number| number.value()),
         audit: stored.get(1)?.map_or(0, |number| number.value()),
     })
-}
-
-/// Returns the numbers up to which the index has all rows.
-fn indexed_in(transaction: &ReadTransaction) -> Result<ArchivePosition, redb::Error> {
-    let Some(stored) = open(transaction, INDEXED)? else {
-        return Ok(ArchivePosition::default());
-    };
-    let last = |table: ArchiveTable| -> Result<u64, redb::Error> {
-        Ok(stored
-            .get(table.indexed_key())?
-            .map_or(0, |last| last.value()))
-    };
-    Ok(ArchivePosition {
-        invoices: last(ArchiveTable::Invoices)?,
-        audit: last(ArchiveTable::Audit)?,
-    })
-}
-
-fn indexed_second_in(transaction: &ReadTransaction) -> Result<u64, redb::Error> {
-    let Some(stored) = open(transaction, INDEXED)? else {
-        return Ok(0);
-    };
-    Ok(stored.get(INDEXED_SECOND)?.map_or(0, |last| last.value()))
 }
 
 /// Raises the position up to which the archive is complete, and returns it.

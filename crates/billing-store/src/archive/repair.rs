@@ -290,7 +290,7 @@ impl Archive {
     /// before the damage would miss rows.
     pub fn finish_indexing(&self) -> Result<(), StoreError> {
         let found = self.database.health.borrow().found;
-        if !self.index_lags()? {
+        if self.stage() == ArchiveStage::Indexing && !self.index_lags()? {
             self.database.health.send_modify(|health| {
                 if (health.found, health.stage) == (found, ArchiveStage::Indexing) {
                     health.stage = ArchiveStage::Whole;

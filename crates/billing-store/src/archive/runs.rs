@@ -1,7 +1,7 @@
 //! Stores a growing set of byte strings as sorted runs in one redb table. An insertion into a B-tree
 //! rewrites a page for each string, and a run fills whole pages. See docs/internals/storage.md.
 //!
-//! Each write adds one run of level 0. Four runs of a level are merged into one of the next. A merge
+//! Each insertion adds one run of level 0. Four runs of a level are merged into one of the next. A merge
 //! moves the lowest entries first, and can stop after any of them, because a reader takes the union
 //! of all runs.
 //!
@@ -33,7 +33,7 @@ pub(super) trait Runs: ReadableTable<RunKey, &'static [u8]> {}
 impl<T: ReadableTable<RunKey, &'static [u8]>> Runs for T {}
 
 /// Identifies a run. Run `n` of a level is merged from the runs `4n` to `4n + 3` of the level below.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Run {
     level: u8,
     number: u64,
@@ -199,6 +199,12 @@ pub(super) fn list(table: &impl Runs) -> Result<Vec<Run>, redb::Error> {
         from = run.end();
     }
     Ok(runs)
+}
+
+/// Whether a merge has begun to fill this run, or to empty it.
+pub(super) fn is_in_merge(run: Run, all: &[Run]) -> bool {
+    all.iter()
+        .any(|other| other.parent() == run || *other == run.parent())
 }
 
 /// Returns how many writes these runs stand for.

@@ -1,11 +1,15 @@
 //! Finds rows by their names and index keys. Reads no row's value.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
+use bytes::BytesMut;
+use itertools::Itertools;
 use redb::ReadableTable;
 
 use super::health::ArchiveStage;
 use super::names::{self, NAMES, NAMES_BY_KEY, NameReader};
+use super::runs::Run;
 use super::{AUDIT, Archive, open};
 use crate::StoreError;
 
@@ -14,6 +18,8 @@ const NAMES_READ_MAX: usize = 100_000;
 /// A search for distinct keys reads this many entries, and then skips those of its last key. That
 /// costs about as much.
 const ENTRIES_PER_SEEK: usize = 256;
+/// A search for fewer keys builds no filter, because that reads all keys of their kind.
+const FILTERED_KEYS_MIN: usize = 64;
 
 /// One key of one row.
 #[derive(Clone, Copy, Debug)]
@@ -60,9 +66,9 @@ impl Archive {
         first: &[u8],
         mut visit: impl FnMut(IndexEntry<'_>) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
-        self.read(ArchiveStage::Whole, |transaction| {
-            let reader = NAMES_BY_KEY.reader(transaction)?;
-            for entry in reader.entries(first, None)? {
+        self.read_index(ArchiveStage::Whole, |transaction, segment| {
+            let reader = NAMES_BY_KEY.reader(transaction, &segment.batches)?;
+            for entry in reader.entries(first, None, &|_| true)? {
                 if visit(IndexEntry::parse(&entry?)?).is_break() {
                     break;
                 }
@@ -74,7 +80,7 @@ impl Archive {
     /// The numbers of up to `max` indexed audit rows below `before` that have this key, from the
     /// highest down. Fails during a repair.
     pub fn audit_with(&self, key: &[u8], before: u64, max: usize) -> Result<Vec<u64>, StoreError> {
-        self.read(ArchiveStage::Whole, |transaction| {
+        self.read_index(ArchiveStage::Whole, |transaction, segment| {
             let Some(rows) = open(transaction, AUDIT)? else {
                 return Ok(Vec::new());
             };
@@ -83,7 +89,7 @@ impl Archive {
             let bound = |number: u64| [key, &[0, 0], &number.to_be_bytes()].concat();
             let from = bound(oldest.min(before));
             let to = bound(before);
-            let reader = NAMES_BY_KEY.reader(transaction)?;
+            let reader = NAMES_BY_KEY.reader(transaction, &segment.batches)?;
             let entries = reader.last_entries(from.as_slice()..to.as_slice(), max)?;
             entries
                 .iter()
@@ -95,13 +101,16 @@ impl Archive {
     /// Returns up to `max` distinct index keys ([`super::IndexFields::keys`]) that begin with
     /// `prefix`, in order. Fails during a repair.
     pub fn keys(&self, prefix: &[u8], max: usize) -> Result<Vec<Vec<u8>>, StoreError> {
-        self.read(ArchiveStage::Whole, |transaction| {
-            let reader = NAMES_BY_KEY.reader(transaction)?;
+        self.read_index(ArchiveStage::Whole, |transaction, segment| {
+            let reader = NAMES_BY_KEY.reader(transaction, &segment.batches)?;
             let mut keys: Vec<Vec<u8>> = Vec::new();
             loop {
                 let from = keys.last().map_or(prefix.to_vec(), |last| above(last));
                 let mut read = 0;
-                for entry in reader.entries(&from, None)?.take(ENTRIES_PER_SEEK) {
+                for entry in reader
+                    .entries(&from, None, &|_| true)?
+                    .take(ENTRIES_PER_SEEK)
+                {
                     let entry = entry?;
                     let key = IndexEntry::parse(&entry)?.key;
                     if keys.len() == max || !key.starts_with(prefix) {
@@ -131,26 +140,37 @@ impl Archive {
         tag: Option<u8>,
         max: usize,
     ) -> Result<ArchivedNames, StoreError> {
-        let (set, needed) = match key {
-            Some(_) => (NAMES_BY_KEY, ArchiveStage::Whole),
-            None => (NAMES, ArchiveStage::Indexing),
-        };
-        self.read(needed, |transaction| {
-            page_of_names(&set.reader(transaction)?, key, after, tag, max)
-        })
+        let page = |reader: NameReader<'_>| page_of_names(&reader, key, after, tag, max, &|_| true);
+        match key {
+            Some(_) => self.read_index(ArchiveStage::Whole, |transaction, segment| {
+                page(NAMES_BY_KEY.reader(transaction, &segment.batches)?)
+            }),
+            None => self.read(ArchiveStage::Indexing, |transaction| {
+                page(NAMES.reader(transaction, &[])?)
+            }),
+        }
     }
 
-    /// Returns the first page of [`Archive::names`] for each key. That is faster for sorted keys.
+    /// Returns the first page of [`Archive::names`] for each key. That is faster for sorted keys, and
+    /// for many that begin with the same byte.
     pub fn names_of_each(
         &self,
         keys: &[Vec<u8>],
         max: usize,
     ) -> Result<Vec<ArchivedNames>, StoreError> {
-        self.read(ArchiveStage::Whole, |transaction| {
-            let reader = NAMES_BY_KEY.reader(transaction)?;
-            keys.iter()
-                .map(|key| page_of_names(&reader, Some(key), &[], None, max))
-                .collect()
+        let kind = keys.iter().map(|key| key.first()).all_equal_value().ok();
+        let filtered_kind = kind.flatten().filter(|_| keys.len() >= FILTERED_KEYS_MIN);
+        self.read_index(ArchiveStage::Whole, |transaction, segment| {
+            let reader = NAMES_BY_KEY.reader(transaction, &segment.batches)?;
+            let filters = match filtered_kind {
+                Some(kind) => reader.filters(&self.filters, segment.after.found, *kind)?,
+                None => BTreeMap::new(),
+            };
+            let page = |key: &Vec<u8>| {
+                let may_have = |run| filters.get(&run).is_none_or(|filter| filter.may_have(key));
+                page_of_names(&reader, Some(key), &[], None, max, &may_have)
+            };
+            keys.iter().map(page).collect()
         })
     }
 }
@@ -161,16 +181,17 @@ fn above(key: &[u8]) -> Vec<u8> {
 }
 
 fn page_of_names(
-    reader: &NameReader,
+    reader: &NameReader<'_>,
     key: Option<&[u8]>,
     after: &[u8],
     tag: Option<u8>,
     max: usize,
+    may_have: &dyn Fn(Run) -> bool,
 ) -> Result<ArchivedNames, redb::Error> {
-    let from = names::entry(key, after, u64::MAX, u8::MAX);
+    let from = names::entry(&mut BytesMut::new(), key, after, u64::MAX, u8::MAX);
     let to = key.map(above);
     let mut page = ArchivedNames::default();
-    for (nth, entry) in reader.entries(&from, to.as_deref())?.enumerate() {
+    for (nth, entry) in reader.entries(&from, to.as_deref(), may_have)?.enumerate() {
         let entry = entry?;
         let entry = IndexEntry::parse(&entry)?;
         let is_full = page.found.len() >= max || nth >= NAMES_READ_MAX;

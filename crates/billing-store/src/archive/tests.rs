@@ -1,19 +1,24 @@
 //! The records of an archive, their index and their repair, on real files.
 
 mod interrupted;
+mod segments;
 
 use std::fs;
 
+use super::index::INDEXED;
 use super::*;
 
-/// Without a cache, so that each read meets the file as it is.
+/// Without a cache, so that each read meets the file as it is. Each write seals a segment.
 fn open_before_upgrade(folder: &Path, seed: u32) -> Result<Archive, StoreError> {
     let files = Box::new(ArchiveFolder {
         path: folder.to_owned(),
         _lock: crate::file_system::durable_files::lock(folder)?,
     });
     let database = ArchiveDatabase::open(files, ARCHIVE.into(), FolderSeed(seed), 0)?;
-    Ok(Archive::new(database, FolderSeed(seed)))
+    Ok(Archive {
+        segment_bytes: 1,
+        ..Archive::new(database, FolderSeed(seed))
+    })
 }
 
 /// As after a finished upgrade.
@@ -141,8 +146,8 @@ fn an_index_of_version_0_4_is_built_again_and_keeps_its_own_position() -> Result
     archive.append(&[invoice(1, "ana may"), invoice(2, "ana")], NOWHERE)?;
     archive.write(|transaction| {
         transaction.open_table(INDEXED)?.insert(0, 2)?;
-        let entry = names::entry(Some(b"ana"), b"inv-00001", 1, 0);
-        NAMES_BY_KEY.insert(transaction, Destination::Tree, vec![entry])
+        let entry = names::entry(&mut BytesMut::new(), Some(b"ana"), b"inv-00001", 1, 0);
+        NAMES_BY_KEY.insert(transaction, Destination::Tree, &[entry])
     })?;
     assert_eq!(archive.indexed()?.invoices, 0);
 
@@ -171,11 +176,12 @@ fn an_index_that_lags_continues_after_a_restart_and_counts_each_row_once() -> Re
     archive.append(&rows, NOWHERE)?;
     assert_eq!(archive.sums()?, ArchiveSums::default());
     assert!(archive.append_and_index(&[], NOWHERE, derive)?, "it lags");
-    assert_eq!(archive.indexed()?.invoices, 2_048);
+    assert_eq!(archive.indexed()?.invoices, 2_521, "32 KiB of rows");
     drop(archive);
 
     let archive = open_in(folder.path(), 7)?;
-    assert!(archive.append_and_index(&rows[..9], NOWHERE, derive)?);
+    assert_eq!(archive.indexed()?.invoices, 2_521);
+    assert!(!archive.append_and_index(&rows[..9], NOWHERE, derive)?);
     assert!(!archive.append_and_index(&[invoice(5_001, "ana")], NOWHERE, derive)?);
     assert!(!archive.append_and_index(&rows[4_990..], NOWHERE, derive)?);
     assert_eq!(numbers(&archive, "ana")?, [2_500, 5_000, 5_001]);
@@ -298,18 +304,6 @@ fn audit_rows(count: u64) -> Vec<ArchiveRow> {
         ..row(number, "", " ana")
     };
     (1..=count).map(chunk).collect()
-}
-
-#[test]
-fn audit_rows_that_arrive_in_bulk_are_indexed_by_later_writes() -> Result<(), StoreError> {
-    let folder = tempfile::tempdir().expect("a folder");
-    let archive = open_in(folder.path(), 7)?;
-    let rows = audit_rows(20);
-    assert!(archive.append_and_index(&rows, NOWHERE, derive)?, "it lags");
-    assert_eq!(archive.indexed()?.audit, 0);
-    while archive.append_and_index(&[], NOWHERE, derive)? {}
-    assert_eq!(archive.audit_with(b"ana", u64::MAX, 99)?.len(), 20);
-    Ok(())
 }
 
 const ROWS: u64 = 300;

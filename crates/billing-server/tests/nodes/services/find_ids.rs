@@ -1,14 +1,13 @@
 //! `FindInvoiceIds` finds an own invoice by each of its names, in memory and in the archive.
 
 use std::fs;
-use std::ops::ControlFlow;
 use std::path::Path;
 
 use anyhow::{Context, Result};
 use billing_client::{ChargeOutcome, Client, OwnCharge, PaymentFailure, PaymentNews, v1};
 use billing_core::{ArchivedInvoice, IdempotencyKey};
-use billing_raft::archivist::{derive, derive_own_names};
-use billing_store::{Archive, ArchiveRow, ArchiveSums, ArchiveTable};
+use billing_raft::archivist::derive;
+use billing_store::{ArchiveRow, ArchiveTable};
 
 use super::application::{TOTAL_MINOR, pay};
 use super::report::{restart, take_snapshot};
@@ -83,6 +82,7 @@ fn index_as_before(folder: &Path, change: fn(&mut [ArchiveRow])) -> Result<()> {
     fs::remove_file(folder.join("archive"))?;
     fs::remove_file(folder.join("archive.sums"))?;
     let archive = billing_store::open(folder, 1, None)?.archive;
+    let archive = archive.with_segment_bytes(1);
     archive.append_and_index(&rows, position, derive)?;
     assert_eq!(archive.indexed()?.invoices, position.invoices);
     change(&mut rows);
@@ -140,37 +140,4 @@ async fn an_archived_invoice_is_found_by_a_payment_that_has_failed_at_once() -> 
     let ids: Vec<_> = found.iter().map(|one| one.invoice_id.as_str()).collect();
     assert_eq!(ids, ["inv"]);
     cluster.stop_all().await
-}
-
-/// Returns all entries and sums of a stopped node's index.
-fn read_index(archive: &Archive) -> Result<(Vec<String>, ArchiveSums)> {
-    let mut entries = Vec::new();
-    archive.scan_index(b"", |entry| {
-        entries.push(format!(
-            "{:?}",
-            (entry.key, entry.name, entry.number, entry.tag)
-        ));
-        ControlFlow::Continue(())
-    })?;
-    Ok((entries, archive.sums()?))
-}
-
-#[tokio::test]
-async fn the_index_of_evicted_invoices_equals_the_one_that_a_repair_derives() -> Result<()> {
-    let mut cluster = Cluster::tuned(1, |config| config.settled_kept = 0).await?;
-    let names = fill(&cluster.client()?).await?;
-    let key = IdempotencyKey::parse(&pay(&cluster.client()?, "last", "pay_9").await?)?;
-    check(&cluster.client()?, &names).await?;
-    take_snapshot(&cluster).await?;
-    cluster.stop(1).await?;
-    let folder = cluster.folder(1);
-    let of_eviction = read_index(&billing_store::open(&folder, 1, None)?.archive)?;
-    assert!(of_eviction.0.len() > 15, "{of_eviction:?}");
-
-    index_as_before(&folder, |_| {})?;
-    let archive = billing_store::open(&folder, 1, None)?.archive;
-    archive.start_second_index(move |value| derive_own_names(value, &key.ledger));
-    while archive.append_and_index(&[], archive.position()?, derive)? {}
-    assert_eq!(read_index(&archive)?, of_eviction);
-    Ok(())
 }

@@ -98,7 +98,10 @@ fn append_until_failure(folder: &Path, writes: u64) -> Result<u64, StoreError> {
         writes_left: writes_left.clone(),
     });
     let database = ArchiveDatabase::open(files, ARCHIVE.into(), FolderSeed(7), CACHE_BYTES)?;
-    let archive = Archive::new(database, FolderSeed(7));
+    let archive = Archive {
+        segment_bytes: 1,
+        ..Archive::new(database, FolderSeed(7))
+    };
     archive.start_writing_runs();
     writes_left.store(writes, Ordering::Relaxed);
     let failed = (ROWS_BEFORE_UPGRADE + 1..=ROWS).find(|number| append(&archive, *number).is_err());
@@ -120,6 +123,7 @@ fn an_interrupted_write_or_merge_of_runs_loses_nothing() -> Result<(), StoreErro
         assert_eq!(archive.health().borrow().found, 0, "after {writes} writes");
         let last = archive.position()?.invoices;
         assert!(last >= stored, "after {writes} writes");
+        archive.append_and_index(&[], NOWHERE, derive)?;
         assert!(numbers(&archive, "ana")?.into_iter().eq(1..=last));
         (stored + 1..=ROWS).try_for_each(|number| append(&archive, number))?;
         assert!(numbers(&archive, "ana")?.into_iter().eq(1..=ROWS));
