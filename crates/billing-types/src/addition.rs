@@ -1,8 +1,9 @@
 //! Names the places at which a rule of the ledger asks for the release in use.
 
 use crate::release::{
-    BALANCES, DEBTS, DUE_INVOICES, EVENTS, FAILED_IDS, JOURNAL, LATER_NEWS, NEXT_CALLS, ONE_SUM,
-    OUTAGES, OWN_PAYMENTS, PLAIN_SUM, PROVEN_LOOK_UPS, TOTALS, UNNAMED_PAYMENTS,
+    BALANCES, CARRIED_RECORDS, DEBTS, DUE_INVOICES, EVENTS, FAILED_IDS, JOURNAL, LATER_NEWS,
+    NEXT_CALLS, ONE_SUM, OUTAGES, OWN_PAYMENTS, PLAIN_SUM, PROVEN_LOOK_UPS, TOTALS,
+    UNNAMED_PAYMENTS,
 };
 
 /// A step that a later release has added to a rule. The ledger skips it while it replays the log of an
@@ -15,6 +16,9 @@ pub enum Addition {
     AgedRefusals,
     /// Old invoices and audit records move to the disk.
     Archive,
+    /// A command puts an archived invoice back into memory only if it changes it, and the state hash
+    /// keeps the digest of each invoice that is archived.
+    CarriedRecords,
     /// Any overpayment of the customer stops an invoice whose debt has changed.
     ChangedDebtsWait,
     /// Workers cancel the provider objects that an invoice no longer needs.
@@ -100,6 +104,7 @@ impl Addition {
         match self {
             Self::AbsentWaiters | Self::AgedRefusals => DEBTS,
             Self::Archive => 2,
+            Self::CarriedRecords => CARRIED_RECORDS,
             Self::Collection => JOURNAL,
             Self::ClosingObjects | Self::CustomerAttempts => BALANCES,
             Self::DeclineWindows | Self::LowerRequests => JOURNAL,

@@ -313,6 +313,8 @@ extension! {
         lost_entries: Box<LostEntries> = 22, since 9;
         /// The number of the first archived record of each recent day, the oldest first.
         archive_days: Vec<(WallTime, u64)> = 23, since 9;
+        /// The sum of the digests with which invoices have left the memory.
+        archived_digests: u128 = 24, since 9;
         /// When a webhook or an export has last reported a payment, a return or a reversal.
         last_news_at: WallTime = 30, since 9;
         /// When the first own attempt has paid since that news, or without any.

@@ -182,8 +182,9 @@ pub const CORRECTION_GRACE_MS: u64 = 3_600_000;
 pub const STRUCK_KEPT_MAX: usize = 64;
 /// Attempts per invoice. The oldest one that did not charge the customer is dropped.
 pub const ATTEMPTS_KEPT_MAX: usize = 32;
-/// PAID and CANCELLED invoices in memory, about 1.5 KB each. Older ones are on disk.
-pub const SETTLED_KEPT_MAX: u32 = 50_000;
+/// PAID and CANCELLED invoices in memory, few enough for the CPU's cache. Older ones are on disk.
+/// The leader proposes it when it starts a release.
+pub const SETTLED_KEPT_MAX: u32 = 2_048;
 /// An invoice with more attempts or payments stays in memory. One attempt has 1.5 KB at most.
 pub const ARCHIVED_ATTEMPTS_MAX: usize = 16;
 /// An invoice with more facts stays in memory. Each id that a row lists counts as one.

@@ -115,6 +115,8 @@ pub const PROVEN_LOOK_UPS: u32 = 9;
 
 /// The first release in which an application submits its invoices, and asks which are due.
 pub const DUE_INVOICES: u32 = 9;
+/// The release in which a command that only reads an archived invoice leaves it in the archive.
+pub const CARRIED_RECORDS: u32 = 9;
 
 /// The first release in which a Begin names its provider, and a refused one counts as a call.
 pub const OUTAGES: u32 = 8;

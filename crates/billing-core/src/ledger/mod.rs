@@ -52,7 +52,7 @@ use billing_types::{
 use crate::reply::{Applied, ArchivedInvoice};
 use apply::{InvoiceBefore, advance};
 use record::Context;
-use tables::{Archive, FORMAT_OLDEST, Index, InvoiceTable, archive_excess_audit};
+use tables::{Archive, CarriedRecord, FORMAT_OLDEST, Index, InvoiceTable, archive_excess_audit};
 
 pub use crate::audit;
 pub use crate::audit::PersonNeeded;
@@ -91,7 +91,7 @@ pub struct Ledger {
 struct ApplyWork {
     /// Changed records, whose invariants are checked in debug builds.
     invoices: Vec<InvoiceId>,
-    /// For `list_changed`: the changed records.
+    /// For `end_changes`: the changed records.
     changing: Vec<InvoiceId>,
     /// For `announce_changed`: the changed records that are more than a leased id.
     changed_debts: Vec<InvoiceId>,
@@ -100,6 +100,8 @@ struct ApplyWork {
     before: BTreeMap<InvoiceId, Option<InvoiceBefore>>,
     changed_own: Vec<InvoiceId>,
     archived: Vec<ArchivedInvoice>,
+    /// The archived invoices that commands have brought, and that no rule has changed.
+    carried: BTreeMap<InvoiceId, CarriedRecord>,
     /// Archived invoices that this log entry has put back into memory, with their record numbers.
     put_back: Vec<(InvoiceId, u64)>,
 }
@@ -198,7 +200,7 @@ impl Ledger {
             .into_iter()
             .map(|result| result.expect("one of the two loops sets each result"))
             .collect();
-        self.list_changed();
+        self.end_changes();
         self.archive_settled();
         archive_excess_audit(&mut self.cx, time_before);
         self.pack_again(batch);
@@ -225,6 +227,7 @@ impl Ledger {
             "follow_shared_payments must run after money has become due"
         );
         self.rehash_if_many();
+        self.list_if_many();
         if cfg!(debug_assertions) {
             let is_affordable =
                 cfg!(feature = "sabotage") || self.invoices.len() <= FULL_CHECK_RECORDS_MAX;

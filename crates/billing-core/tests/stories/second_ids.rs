@@ -354,7 +354,7 @@ fn an_applications_transfer_may_be_one_that_a_clerk_has_recorded() {
         assert_eq!(play.case("inv"), "question");
         let answer = format!("clerk judges BANK1 on inv is {answer}");
         tell(&mut play, &[&answer, again]);
-        assert_eq!(play.questions("inv"), "");
+        assert_eq!(play.questions("inv"), "none");
         assert_eq!(play.view("inv").unwrap().balance.due, due);
     }
 }

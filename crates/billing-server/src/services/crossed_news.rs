@@ -1,10 +1,12 @@
 //! Finds news whose payment id or reference belongs to another invoice than the one that it names,
 //! and has the ledger list both. `apply` cannot do that, because it reads no archive.
 
+use std::sync::Arc;
+
 use billing_core::release::PLAIN_SUM;
 use billing_core::{
-    Actor, Command, IdempotencyKey, InvoiceId, Ledger, NoteCrossedNews, PaymentStatus, Reference,
-    ReportPayment,
+    Actor, ArchivedInvoice, Command, IdempotencyKey, InvoiceId, Ledger, LedgerId, Listing,
+    NoteCrossedNews, PaymentStatus, Reference, ReportPayment,
 };
 use tonic::Status;
 
@@ -18,14 +20,21 @@ impl Backend {
     /// Lists the invoices of crossed news. Call it before the news is recorded: the named invoice
     /// then has the payment's id too, and a repeat would find nothing.
     pub(super) async fn note_crossed_news(&self, news: &ReportPayment) -> Result<(), Status> {
-        for other in self.other_invoices_of(news).await? {
+        let Some((ledger_id, listing)) = self.listing_of(&news.invoice).await? else {
+            return Ok(());
+        };
+        // The usual webhook names what its invoice has, and needs no index.
+        let unknown: Vec<_> = names_in(news)
+            .filter(|name| !listing.has_name(&ledger_id, &news.invoice, name))
+            .collect();
+        if unknown.is_empty() {
+            return Ok(());
+        }
+        // The ledger asks about such a success itself, unless that waits for its invoice.
+        let is_asked =
+            matches!(news.status, PaymentStatus::Succeeded { .. }) && listing.customer().is_some();
+        for other in self.other_invoices_with(unknown, &news.invoice).await? {
             self.note(&other, news, &news.invoice).await?;
-            // The ledger asks about such a success itself, unless that waits for its invoice.
-            let is_asked = matches!(news.status, PaymentStatus::Succeeded { .. })
-                && self
-                    .read(true, |ledger| ledger.has_debt(&news.invoice))
-                    .await?
-                    .value;
             if !is_asked {
                 self.note(&news.invoice, news, &other).await?;
             }
@@ -48,27 +57,41 @@ impl Backend {
         Ok(())
     }
 
-    /// Returns the invoices that have the news' payment id or reference in place of the named one.
-    /// The usual webhook names what its invoice has in memory, and reads no disk.
-    async fn other_invoices_of(&self, news: &ReportPayment) -> Result<Vec<InvoiceId>, Status> {
+    /// Returns the ledger's id, and the invoice's listing from the memory or the archive. An unknown
+    /// invoice has an empty one. None: the ledger cannot note crossed news yet.
+    async fn listing_of(&self, id: &InvoiceId) -> Result<Option<(LedgerId, Arc<Listing>)>, Status> {
+        let look = |ledger: &Ledger| {
+            let is_upgraded = ledger.release_in_use() >= PLAIN_SUM;
+            let ledger_id = ledger.ledger_id().filter(|_| is_upgraded)?.clone();
+            Some((ledger_id, ledger.listing(id), ledger.archived_number(id)))
+        };
+        let Some((ledger_id, mut listing, archived)) = self.read(true, look).await?.value else {
+            return Ok(None);
+        };
+        if let Some(number) = archived {
+            let records = self.node.peer_archives().records([number].into()).await;
+            for found in records.map_err(disk_failed)? {
+                listing = ArchivedInvoice::listing(&found.record).map(|(.., found)| found.into());
+            }
+        }
+        Ok(Some((ledger_id, listing.unwrap_or_default())))
+    }
+
+    /// Returns the invoices that have one of these names in place of the `named` one.
+    async fn other_invoices_with(
+        &self,
+        names: Vec<Reference>,
+        named: &InvoiceId,
+    ) -> Result<Vec<InvoiceId>, Status> {
         let archivist = self.node.archivist();
         let search = |ledger: &Ledger| {
             archivist.follow_release(ledger);
-            let names = names_in(news).filter(|_| ledger.release_in_use() >= PLAIN_SUM);
-            let found: Vec<_> = names
-                .map(|name| {
-                    (
-                        ledger.invoices_with_name(&name, INVOICES_PER_NAME_MAX),
-                        name,
-                    )
-                })
-                .filter(|(invoices, _)| !invoices.contains(&news.invoice))
-                .collect();
+            let search = |name| ledger.invoices_with_name(name, INVOICES_PER_NAME_MAX);
+            let found: Vec<_> = names.iter().map(search).collect();
             (found, ledger.archive_last())
         };
-        let (found, last) = self.read(true, search).await?.value;
-        let (mut found, names): (Vec<_>, Vec<_>) = found.into_iter().unzip();
-        if last > 0 && !names.is_empty() {
+        let (mut found, last) = self.read(true, search).await?.value;
+        if last > 0 {
             let search = archivist.invoices_with_names(names, last, INVOICES_PER_NAME_MAX);
             // News must not wait for an index. The leader still compares each payment that counts.
             let archived = search.await.map_err(disk_failed)?.unwrap_or_default();
@@ -76,7 +99,7 @@ impl Backend {
                 invoices.extend(more);
             }
         }
-        found.retain(|invoices| !invoices.contains(&news.invoice));
+        found.retain(|invoices| !invoices.contains(named));
         let mut others = found.concat();
         others.sort_unstable();
         others.dedup();

@@ -20,8 +20,8 @@ use crate::{
 const RUNS: u64 = 10;
 /// Invoices that are submitted before the workers charge them.
 const DUE_MAX: usize = 100_000;
-/// As many paid invoices as a node keeps in memory.
-const PAID_IN_MEMORY: u64 = 50_000;
+/// The first paid invoices, over which the memory of one is measured.
+const FIRST_PAID: u64 = 50_000;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -48,8 +48,8 @@ struct ChargeRun {
 }
 
 pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
-    let paid_in_memory = args.paid.min(PAID_IN_MEMORY);
-    let paid_invoice_bytes = memory_per_paid_invoice(common, paid_in_memory).await?;
+    let first_paid = args.paid.min(FIRST_PAID);
+    let paid_invoice_bytes = memory_per_paid_invoice(common, first_paid).await?;
     let mut cluster = BenchCluster::with_nodes(common, args.nodes.into()).await?;
     charge_run(&mut cluster, 0, invoices::EARLY).await?;
     let small = look_ups::measure(&cluster.nodes.client, invoices::EARLY).await?;
@@ -84,7 +84,7 @@ pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
     );
     report.line(format!(
         "the first {} paid invoices add {} bytes each to a node's memory",
-        number(paid_in_memory as f64),
+        number(first_paid as f64),
         number(paid_invoice_bytes as f64)
     ));
     let head = [invoices::EARLY, args.paid + args.open];

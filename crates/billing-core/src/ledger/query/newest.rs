@@ -13,7 +13,7 @@ impl Ledger {
         &'a self,
         after: Option<&ListPlace>,
     ) -> impl Iterator<Item = (&'a ListPlace, Option<&'a CustomerId>)> + use<'a> {
-        let newest = self.index.listings.newest.iter_after(after);
+        let newest = self.listings().newest.iter_after(after);
         newest.map(|(place, customer)| (place, customer.as_ref()))
     }
 

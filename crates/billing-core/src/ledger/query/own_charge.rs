@@ -60,14 +60,6 @@ impl Ledger {
         refused.is_some_and(|refused| refused.cause == BeginRefusal::LookUpUnanswered)
     }
 
-    /// Whether the invoice is in memory, and its debt is stated.
-    #[must_use]
-    pub fn has_debt(&self, id: &InvoiceId) -> bool {
-        self.invoices
-            .peek(id)
-            .is_some_and(|invoice| invoice.submission.is_some())
-    }
-
     /// Refuses an invoice in memory that workers charge, or may charge.
     pub fn check_not_of_workers(&self, id: &InvoiceId) -> Result<(), Rejection> {
         let known = self.invoices.peek(id);
@@ -153,15 +145,14 @@ impl Ledger {
     }
 
     /// Returns the invoices in memory that have money under this id, in order, from the first one
-    /// above `after`. The money may also be a transfer or a share. No rule may call this, because
-    /// these keys change only at the end of a log entry.
+    /// above `after`. The money may also be a transfer or a share. No rule may call this.
     pub fn invoices_with_payment<'a>(
         &'a self,
         id: &Reference,
         after: Option<&'a InvoiceId>,
     ) -> impl Iterator<Item = &'a InvoiceId> + use<'a> {
         let key = SearchKey::Reference(id.clone());
-        self.index.listings.ids_with(&key, after)
+        self.listings().ids_with(&key, after)
     }
 
     /// Returns the payments of an invoice, or None if it is unknown or archived.

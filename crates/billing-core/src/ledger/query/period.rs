@@ -32,7 +32,7 @@ impl Ledger {
         // One id more than a scan reads, so that the scan sees whether the list goes on.
         let ids: BTreeSet<&InvoiceId> = keys
             .iter()
-            .flat_map(|key| self.index.listings.ids_with(key, after).take(PAGE_MAX + 1))
+            .flat_map(|key| self.listings().ids_with(key, after).take(PAGE_MAX + 1))
             .collect();
         scan(ids.into_iter(), limit, select)
     }
@@ -50,7 +50,7 @@ impl Ledger {
     /// Whether an invoice in memory has a movement without a date.
     #[must_use]
     pub fn has_undated_movements(&self) -> bool {
-        self.index.listings.has(&SearchKey::Undated)
+        self.listings().has(&SearchKey::Undated)
     }
 }
 

@@ -331,15 +331,17 @@ impl Ledger {
             let invoice = self.matching(filter, id)?;
             (!invoice.is_lease_only()).then(|| self.view(&invoice))
         };
-        if let Some(key) = filter.key() {
-            let ids = self.index.listings.ids_with(&key, after);
-            return scan(ids, limit, show);
-        }
-        match filter.status {
-            Some(listed) if is_listed(listed) => {
+        match (filter.key(), filter.status) {
+            (Some(SearchKey::Customer(customer)), _) => scan(
+                self.index.customers.invoices_of(&customer, after),
+                limit,
+                show,
+            ),
+            (Some(key), _) => scan(self.listings().ids_with(&key, after), limit, show),
+            (None, Some(listed)) if is_listed(listed) => {
                 scan(self.index.listed(listed).iter_after(after), limit, show)
             }
-            _ => scan(self.ids_after(after), limit, show),
+            (None, _) => scan(self.ids_after(after), limit, show),
         }
     }
 

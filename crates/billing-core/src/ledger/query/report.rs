@@ -36,7 +36,7 @@ impl Ledger {
     }
 
     fn plus_sums_in_memory(&self, mut archived: Sums) -> Sums {
-        archived.add(self.index.listings.sums.totals());
+        archived.add(self.listings().sums.totals());
         archived
     }
 
@@ -45,7 +45,7 @@ impl Ledger {
     #[must_use]
     pub fn largest_declined(&self, currency: Currency, max: usize) -> Vec<InvoiceView> {
         let before_first = (currency, Reverse(u64::MAX), None);
-        let declined = self.index.listings.declined.iter_after(Some(&before_first));
+        let declined = self.listings().declined.iter_after(Some(&before_first));
         declined
             .take_while(|((own, ..), ())| *own == currency)
             .take(max)
@@ -57,16 +57,6 @@ impl Ledger {
     /// count.
     #[must_use]
     pub fn customers(&self, prefix: &CustomerId, max: usize) -> Vec<CustomerId> {
-        let customers = &self.index.listings.customers;
-        let longer = customers.iter_after(Some(prefix)).map(|(id, ())| id);
-        customers
-            .contains(prefix)
-            .then_some(prefix)
-            .into_iter()
-            .chain(longer)
-            .take_while(|id| id.as_str().starts_with(prefix.as_str()))
-            .take(max)
-            .cloned()
-            .collect()
+        self.index.customers.beginning_with(prefix, max)
     }
 }

@@ -24,6 +24,8 @@ pub struct InvoiceHandle {
     changed: Option<KeysBefore>,
     /// The id has no record, and the rule has not changed the empty one that stands in for it.
     is_blank: bool,
+    /// The search index has the record as it is now, and so needs its listing from before a change.
+    is_listed: bool,
 }
 
 /// What the indexes have of an invoice that a rule changes. The handle keeps it, because a rule may
@@ -31,7 +33,7 @@ pub struct InvoiceHandle {
 #[derive(Default)]
 pub(crate) struct KeysBefore {
     pub customer: CustomerKeys,
-    pub listing: Arc<Listing>,
+    pub listing: Option<Arc<Listing>>,
 }
 
 impl Deref for InvoiceHandle {
@@ -43,11 +45,12 @@ impl Deref for InvoiceHandle {
 }
 
 impl InvoiceHandle {
-    pub(crate) fn new(invoice: Arc<Invoice>) -> Self {
+    pub(crate) fn new(invoice: Arc<Invoice>, is_listed: bool) -> Self {
         Self {
             invoice,
             changed: None,
             is_blank: false,
+            is_listed,
         }
     }
 
@@ -58,6 +61,7 @@ impl InvoiceHandle {
             invoice: Arc::new(invoice),
             changed: Some(KeysBefore::default()),
             is_blank: true,
+            is_listed: false,
         }
     }
 
@@ -73,7 +77,7 @@ impl InvoiceHandle {
         let invoice = Arc::make_mut(&mut self.invoice);
         self.changed.get_or_insert_with(|| KeysBefore {
             customer: CustomerKeys::of(invoice),
-            listing: invoice.indexed_listing(),
+            listing: self.is_listed.then(|| invoice.listing()),
         });
         invoice.is_changing = true;
         self.is_blank = false;

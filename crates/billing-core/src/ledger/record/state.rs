@@ -59,11 +59,10 @@ pub struct Invoice {
     /// Derived: the record has changed since that digest.
     #[serde(skip)]
     pub(crate) stale: bool,
-    /// Derived: the listing that `Index::listings` has for this record. To save memory, an open
-    /// record has it only while it is `stale`.
+    /// Derived: the listing of this record. To save memory, only a settled one keeps it.
     #[serde(skip)]
     pub(crate) listing: Option<Arc<Listing>>,
-    /// Derived: the current log entry has changed the record, and `listing` is from before that.
+    /// Derived: the current log entry has changed the record.
     #[serde(skip)]
     pub(crate) is_changing: bool,
     /// Derived: set only while the record `is_changing`.
@@ -241,8 +240,8 @@ impl Invoice {
         }
     }
 
-    /// Returns the listing that `Index::listings` has for this record.
-    pub(crate) fn indexed_listing(&self) -> Arc<Listing> {
+    /// Returns the record's search keys and sums. A rule must not call it after a change.
+    pub(crate) fn listing(&self) -> Arc<Listing> {
         match &self.listing {
             Some(listing) => Arc::clone(listing),
             None => Arc::new(Listing::of(self)),

@@ -22,7 +22,6 @@ use crate::ledger::money::{
 };
 use crate::ledger::own_charge::may_count_payment_twice;
 use crate::ledger::record::{Context, Invoice, InvoiceHandle, RecordedPayment};
-use crate::ledger::tables::SearchKey;
 use crate::ledger::worker::{note_customer, record_void_payment};
 
 impl Ledger {
@@ -183,14 +182,8 @@ impl Ledger {
             return Vec::new();
         };
         let has_due_date = new.stated().and_then(|stated| stated.has_due_date) == Some(true);
-        let start = (bill.customer.clone(), None);
-        let overpaid = self
-            .index
-            .listings
-            .overpaid
-            .iter_after(Some(&start))
-            .take_while(|((customer, _), ())| *customer == bill.customer)
-            .filter_map(|((_, holder), ())| self.invoice(holder.as_ref()?));
+        let overpaid = self.index.customers.overpaid_by(&bill.customer);
+        let overpaid = overpaid.filter_map(|holder| self.invoice(holder));
         let mut payments = Vec::new();
         for paid in overpaid.filter(|invoice| invoice.id != *id) {
             let invoiced = paid.stated_amount().map(AmountMinor::get);
@@ -221,10 +214,8 @@ impl Ledger {
     ) -> impl Iterator<Item = &'a Invoice> {
         let of_customer = invoice
             .submission
-            .as_ref()
-            .map(|submission| SearchKey::Customer(submission.customer.clone()))
-            .into_iter()
-            .flat_map(|key| self.index.listings.ids_with(&key, None));
+            .iter()
+            .flat_map(|debt| self.index.customers.invoices_of(&debt.customer, None));
         invoice
             .offers()
             .flat_map(|offer| offer.listed.iter().flatten())

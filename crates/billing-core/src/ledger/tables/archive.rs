@@ -4,7 +4,8 @@
 //!
 //! The ledger reads no disk. It answers a command on an archived invoice with
 //! [`Reply::RecordNeeded`], and the leader repeats the command together with the record, as
-//! [`Command::WithRecords`]. So every replica puts back the same record at the same log entry.
+//! [`Command::WithRecords`]. So every replica runs the rule on the same record at the same log
+//! entry. Only a change puts the invoice back into memory.
 
 use std::sync::{Arc, OnceLock};
 
@@ -16,11 +17,11 @@ use billing_types::{
 use serde::{Deserialize, Serialize};
 
 use super::invoice_table::EvictedInvoice;
-use super::listing::{Listing, Sums};
+use super::listing::{CustomerKeys, Listing, Sums};
 use super::packed::unpack;
 use crate::key_set::KeySet;
 use crate::ledger::Ledger;
-use crate::ledger::record::{Context, IndexEntries};
+use crate::ledger::record::{Context, IndexEntries, Invoice};
 use crate::reply::ArchivedInvoice;
 
 /// How many invoices one log entry archives. More would delay it, so the next log entry continues.
@@ -49,6 +50,14 @@ pub(crate) struct Archive {
     sums_at_load: Option<Arc<OnceLock<Sums>>>,
     /// Derived: how the sums have changed since.
     sums_since: Sums,
+}
+
+/// An archived invoice as a command has brought it. The table has it until the log entry ends, but no
+/// index and no hash does.
+#[derive(Clone)]
+pub(crate) struct CarriedRecord {
+    number: u64,
+    invoice: Arc<Invoice>,
 }
 
 /// Values of the archive as a whole. Part of the state hash.
@@ -95,15 +104,12 @@ impl Archive {
         }
     }
 
-    /// Removes the key of an archived record. Returns false if there is no such key.
-    fn remove(&mut self, id: &InvoiceId, number: u64, status: InvoiceStatus) -> bool {
+    fn remove(&mut self, id: &InvoiceId, number: u64, status: InvoiceStatus) {
         let key = id_bits(id) | u128::from(number);
-        let removed = self.keys.remove(key);
-        if removed {
+        if self.keys.remove(key) {
             self.totals.sum = self.totals.sum.wrapping_sub(mixed(key));
             self.totals.counts[status as usize] -= 1;
         }
-        removed
     }
 
     /// Returns the sums of the archived invoices. After a snapshot with archived invoices was read,
@@ -212,37 +218,55 @@ impl Ledger {
         command.invoices_read().filter_map(archived)
     }
 
-    /// Puts the archived records of a command back into memory, and then runs the command. Skips a
-    /// record that is not the invoice's current one, and refuses one that cannot be decoded.
+    /// Runs a command on the archived records that it carries. Refuses one that cannot be decoded.
     pub(crate) fn with_records(&mut self, with: &WithRecords) -> Result<Reply, Rejection> {
         for record in &with.records {
-            self.put_back(record)?;
+            self.carry(record)?;
         }
         self.run(&with.command)
     }
 
-    /// Puts an archived record back into memory. Does nothing if the invoice is there already, or
-    /// was archived again since the record was read.
-    fn put_back(&mut self, archived: &ArchivedRecord) -> Result<(), Rejection> {
+    /// Lets the rules of this log entry read an archived record. Does nothing if the invoice is in
+    /// the table already, or was archived again since the record was read.
+    fn carry(&mut self, archived: &ArchivedRecord) -> Result<(), Rejection> {
         let refused = || invalid("record", "an archived invoice");
-        let mut invoice = unpack(&archived.record).ok_or_else(refused)?;
-        let status = invoice.status();
-        if self.archive.remove(&invoice.id, archived.number, status) {
-            invoice.digest = invoice.digest_of(&mut self.cx.scratch);
-            self.digests = self.digests.wrapping_add(invoice.digest);
-            self.work
-                .put_back
-                .push((invoice.id.clone(), archived.number));
-            let nothing = IndexEntries::default();
-            self.index.update(&invoice.id, nothing, invoice.indexed);
-            let listing = Listing::of(&invoice);
-            let ledger = self.cx.scalars.ledger_id.as_ref();
-            self.index.listings.add(ledger, &invoice.id, &listing);
-            self.archive.sums_since.subtract(listing.totals());
-            invoice.listing = Some(Arc::new(listing));
-            self.invoices.insert(Arc::new(invoice));
+        let mut invoice = Arc::new(unpack(&archived.record).ok_or_else(refused)?);
+        let number = archived.number;
+        if self.invoices.contains(&invoice.id) || !self.archive.contains(&invoice.id, number) {
+            return Ok(());
         }
+        let carried = CarriedRecord {
+            number,
+            invoice: Arc::clone(&invoice),
+        };
+        if self.cx.has(Addition::CarriedRecords) {
+            self.work.carried.insert(invoice.id.clone(), carried);
+        } else {
+            let digest = self.put_back(&carried);
+            drop(carried);
+            Arc::make_mut(&mut invoice).digest = digest;
+        }
+        self.invoices.insert(invoice);
         Ok(())
+    }
+
+    /// Takes a carried record out of the archive, and adds it to the indexes and the state hash.
+    /// Returns its digest.
+    pub(super) fn put_back(&mut self, carried: &CarriedRecord) -> u128 {
+        let CarriedRecord { number, invoice } = carried;
+        let id = &invoice.id;
+        self.archive.remove(id, *number, invoice.status());
+        self.work.put_back.push((id.clone(), *number));
+        self.index
+            .update(id, IndexEntries::default(), invoice.indexed);
+        let listing = Listing::of(invoice);
+        let nobody = CustomerKeys::default();
+        self.index.customers.update(id, &nobody, &listing.customer);
+        self.index.search.note_change(id, None);
+        self.archive.sums_since.subtract(listing.totals());
+        let digest = invoice.digest_of(&mut self.cx.scratch);
+        self.digests = self.digests.wrapping_add(digest);
+        digest
     }
 
     /// Moves the oldest PAID and CANCELLED invoices out of memory while more than `Totals::kept`
@@ -250,6 +274,9 @@ impl Ledger {
     /// [`ARCHIVED_PER_ENTRY_MAX`], and adds their new records to the result of this `apply`, for
     /// the node to store.
     pub(crate) fn archive_settled(&mut self) {
+        for id in std::mem::take(&mut self.work.carried).keys() {
+            self.invoices.remove(id);
+        }
         let put_back = std::mem::take(&mut self.work.put_back);
         if !self.cx.has(Addition::Archive) {
             return;
@@ -265,20 +292,30 @@ impl Ledger {
             let Some(EvictedInvoice {
                 packed,
                 indexed,
-                is_stale,
-            }) = self.invoices.evict(&id)
+                new_digest,
+            }) = self.invoices.evict(&id, &mut self.cx.scratch)
             else {
                 return;
             };
             self.index.update(&id, indexed, IndexEntries::default());
-            let ledger = self.cx.scalars.ledger_id.as_ref();
-            self.index.listings.remove(ledger, &id, &packed.listing);
+            let nobody = CustomerKeys::default();
+            self.index
+                .customers
+                .update(&id, &packed.listing.customer, &nobody);
+            self.index
+                .search
+                .note_removal(&id, || Arc::clone(&packed.listing));
             self.archive.sums_since.add(packed.listing.totals());
             self.digests = self.digests.wrapping_sub(packed.digest);
+            // Replicas might otherwise never compare an invoice that is in memory for a moment.
+            if self.cx.has(Addition::CarriedRecords) {
+                let sum = self.cx.extension.archived_digests.get_or_insert_default();
+                *sum = sum.wrapping_add(new_digest.unwrap_or(packed.digest));
+            }
             let before = put_back.iter().find(|(before, _)| *before == id);
             let number = match before {
                 // Nothing has changed it since it was put back, so its record is still right.
-                Some((_, number)) if !is_stale => *number,
+                Some((_, number)) if new_digest.is_none() => *number,
                 Some(_) | None => {
                     self.archive.totals.last += 1;
                     note_archive_day(&mut self.cx, self.archive.totals.last);

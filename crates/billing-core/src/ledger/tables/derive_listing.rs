@@ -19,13 +19,12 @@ impl Listing {
     pub(crate) fn of(invoice: &Invoice) -> Self {
         let submission = invoice.submission.as_ref();
         let sequence = submission.map_or(0, |submission| submission.sequence);
-        let charged = invoice.charges.iter().map(|charge| &charge.reference);
         let amounts = amounts(invoice).or_else(|| awaiting(invoice));
         let movements = invoice.movements();
         Self {
             sequence: (!invoice.is_lease_only()).then_some(sequence),
             customer: CustomerKeys::of(invoice),
-            references: charged.chain(later_payment_ids(invoice)).cloned().collect(),
+            references: payment_ids(invoice).cloned().collect(),
             own_names: OwnNames::of(invoice).with_entries(&movements),
             groups: amounts.map(groups_above_zero).unwrap_or_default(),
             due_on: submission.map(|submission| Day::of(submission.due_at)),
@@ -207,6 +206,12 @@ fn has_undecided_excess(invoice: &Invoice) -> bool {
         let balance = invoice.balance();
         balance.paid > balance.refunded + balance.owed
     }
+}
+
+/// Returns the ids under which a search finds the invoice's money.
+pub(super) fn payment_ids(invoice: &Invoice) -> impl Iterator<Item = &Reference> {
+    let charged = invoice.charges.iter().map(|charge| &charge.reference);
+    charged.chain(later_payment_ids(invoice))
 }
 
 /// Returns the provider's ids of the payments that were first recorded without one. Leaves out

@@ -87,9 +87,6 @@ impl Ledger {
                 sum = sum.wrapping_sub(invoice.digest).wrapping_add(fresh);
                 invoice.digest = fresh;
                 invoice.stale = false;
-                invoice
-                    .listing
-                    .take_if(|_| invoice.indexed.settled.is_none());
                 self.invoices.pack(id);
             }
         }

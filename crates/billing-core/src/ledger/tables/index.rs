@@ -10,7 +10,8 @@ use billing_leases::Attempt;
 use billing_types::limits::{ARCHIVED_ATTEMPTS_MAX, ARCHIVED_FACTS_MAX};
 use billing_types::{AttemptState, ClusterTime, Fact, FencingToken, InvoiceId, InvoiceStatus};
 
-use super::listings::Listings;
+use super::customers::CustomerIndex;
+use super::search::SearchIndex;
 use crate::cow::CowMap;
 use crate::ledger::collection::{open_matter, refuses_other_payer};
 use crate::ledger::record::{DueKey, IndexEntries, Invoice, Lane};
@@ -44,9 +45,8 @@ pub(crate) struct Index {
     /// Invoices whose provider object a worker must cancel.
     pub closing: CowMap<InvoiceId, ()>,
     pub invoice_deadlines: CowMap<(ClusterTime, InvoiceId), ()>,
-    /// The search keys and sums. Not changed by `update`, because most open records keep no copy
-    /// of their listing.
-    pub listings: Listings,
+    pub customers: CustomerIndex,
+    pub search: SearchIndex,
 }
 
 /// Whether `Index::by_status` contains the ids of the invoices with this status.
@@ -81,7 +81,7 @@ impl Index {
     }
 
     /// Replaces an invoice's entries `old` by `new` in the counts by status and in every index of
-    /// invoices, except `listings`.
+    /// invoices, except `customers` and `search`.
     pub fn update(&mut self, id: &InvoiceId, old: IndexEntries, new: IndexEntries) {
         if old.status != new.status {
             if let Some(status) = old.status {

@@ -9,6 +9,7 @@ use billing_types::{AmountMinor, AttemptState, Broken, ClusterTime, Priority};
 
 use super::index::{Index, index_entries};
 use super::listing::Listing;
+use super::listings::Listings;
 use crate::ledger::Ledger;
 use crate::ledger::money::needs_review;
 use crate::ledger::record::{IndexEntries, Invoice, Phase};
@@ -49,6 +50,8 @@ impl Ledger {
         let slots = || invoices.iter().map(|invoice| &invoice.slot);
         invariants::check_tokens(slots())?;
         let mut wanted = Index::default();
+        let mut listings = Listings::default();
+        let nothing = Listing::default();
         for invoice in &invoices {
             check_invoice(self, invoice)?;
             must!(
@@ -69,8 +72,16 @@ impl Ledger {
                 "{} keeps another listing than that of its record",
                 invoice.id
             );
-            wanted.listings.add(self.ledger_id(), &invoice.id, &listing);
+            wanted
+                .customers
+                .update(&invoice.id, &nothing.customer, &listing.customer);
+            listings.update(self.ledger_id(), &invoice.id, &nothing, &listing);
         }
+        must!(
+            self.listings().is_equal(&listings),
+            "I2",
+            "the sums or the search keys differ from the records"
+        );
         invariants::check_sessions(self)?;
         invariants::check_table(&self.cx.sessions, slots())?;
         self.check_deadlines()?;
@@ -146,9 +157,9 @@ impl Index {
             "the counts by status differ from the records"
         );
         must!(
-            self.listings.is_equal(&wanted.listings),
+            self.customers.is_equal(&wanted.customers),
             "I2",
-            "the sums or the index by customer and payment differ from the records"
+            "the index by customer differs from the records"
         );
         same!(lasting, "I2", "of ids");
         for (found, wanted) in self.by_status.iter().zip(&wanted.by_status) {

@@ -40,8 +40,8 @@ pub(crate) struct PackedInvoice {
 pub(crate) struct EvictedInvoice {
     pub packed: PackedInvoice,
     pub indexed: IndexEntries,
-    /// It has changed since its digest.
-    pub is_stale: bool,
+    /// Its new digest, if it has changed since that of `packed`.
+    pub new_digest: Option<u128>,
 }
 
 impl Keyed for Record {
@@ -64,7 +64,7 @@ impl PackedInvoice {
         Self {
             id: invoice.id.clone(),
             fields: PackedFields::of(invoice),
-            listing: invoice.indexed_listing(),
+            listing: invoice.listing(),
             status: invoice.status(),
             digest: invoice.digest,
             is_hidden: invoice.is_hidden(),
@@ -173,6 +173,14 @@ impl InvoiceTable {
         self.0.get(id)?.plain()
     }
 
+    /// Returns the invoice's listing, and unpacks nothing.
+    pub fn listing(&self, id: &InvoiceId) -> Option<Arc<Listing>> {
+        Some(match self.0.get(id)? {
+            Record::Plain(invoice) => invoice.listing(),
+            Record::Packed(packed) => Arc::clone(&packed.listing),
+        })
+    }
+
     pub(super) fn record(&self, id: &InvoiceId) -> Option<&Record> {
         self.0.get(id)
     }
@@ -199,17 +207,21 @@ impl InvoiceTable {
     }
 
     /// Removes a settled invoice, and unpacks nothing.
-    pub(super) fn evict(&mut self, id: &InvoiceId) -> Option<EvictedInvoice> {
+    pub(super) fn evict(
+        &mut self,
+        id: &InvoiceId,
+        scratch: &mut Vec<u8>,
+    ) -> Option<EvictedInvoice> {
         Some(match self.0.remove(id)? {
             Record::Plain(invoice) => EvictedInvoice {
                 packed: PackedInvoice::of(&invoice),
                 indexed: invoice.indexed,
-                is_stale: invoice.stale,
+                new_digest: invoice.stale.then(|| invoice.digest_of(scratch)),
             },
             Record::Packed(packed) => EvictedInvoice {
                 indexed: packed.index_entries(),
                 packed: Arc::unwrap_or_clone(packed),
-                is_stale: false,
+                new_digest: None,
             },
         })
     }

@@ -1,6 +1,6 @@
 //! Lends one invoice to a rule, as an [`InvoiceHandle`]. The invoice is looked up once, and its
 //! indexes are updated when the rule returns, so a rule can neither miss the record nor forget an
-//! index. Only the search keys and sums that no rule reads wait for the end of the log entry.
+//! index. Only the search keys and sums, which no rule reads, wait for a read.
 
 use std::sync::Arc;
 
@@ -11,8 +11,7 @@ use super::listing::{CustomerKeys, Listing};
 use crate::ledger::Ledger;
 use crate::ledger::record::{Context, IndexEntries, Invoice, InvoiceHandle, not_found};
 
-/// After this many changed records, the ledger updates their listings before the log entry ends, to
-/// free their cached accounts.
+/// After this many changed records, the ledger frees their cached accounts before the log entry ends.
 const CHANGING_MAX: usize = 1_024;
 
 impl Ledger {
@@ -41,14 +40,7 @@ impl Ledger {
         {
             self.index
                 .update(id, spent.indexed, IndexEntries::default());
-            // If this log entry has taken the debt back, the index still has the debt's listing.
-            if let Some(listed) = &spent.listing {
-                let ledger = self.cx.scalars.ledger_id.as_ref();
-                let nothing = Listing::default();
-                self.index
-                    .listings
-                    .update_rest(ledger, id, listed, &nothing);
-            }
+            self.index.search.note_removal(id, || spent.listing());
             self.digests = self.digests.wrapping_sub(spent.digest);
             return true;
         }
@@ -134,7 +126,7 @@ impl Ledger {
     fn take(&mut self, id: &InvoiceId) -> Option<InvoiceHandle> {
         let invoice = self.invoices.remove(id)?;
         self.keep_invoice_before(&invoice);
-        Some(InvoiceHandle::new(invoice))
+        Some(InvoiceHandle::new(invoice, self.index.search.is_listed(id)))
     }
 
     /// Like [`Ledger::take`], with an empty record for an unknown id.
@@ -155,15 +147,21 @@ impl Ledger {
         let wanted = index_entries(&taken, self.cx.scalars.now);
         if changed.is_some() || wanted != taken.indexed {
             let invoice = Arc::make_mut(&mut taken);
+            if let Some(carried) = self.work.carried.remove(&invoice.id) {
+                invoice.digest = self.put_back(&carried);
+            }
             invoice.shrink_to_fit();
             let listed = std::mem::replace(&mut invoice.indexed, wanted);
             self.index.update(&invoice.id, listed, wanted);
             if let Some(before) = &changed {
                 let now = CustomerKeys::of(invoice);
                 self.index
-                    .listings
-                    .update_customer(&invoice.id, &before.customer, &now);
-                invoice.listing = Some(Arc::clone(&before.listing));
+                    .customers
+                    .update(&invoice.id, &before.customer, &now);
+                self.index
+                    .search
+                    .note_change(&invoice.id, before.listing.clone());
+                invoice.listing = None;
                 invoice.is_changing = true;
             }
             if self.cx.has(Addition::Collection) && !invoice.is_lease_only() {
@@ -188,24 +186,21 @@ impl Ledger {
         let twin = self.invoices.insert(taken);
         assert!(twin.is_none(), "a rule has created its own invoice again");
         if self.work.changing.len() >= CHANGING_MAX {
-            self.list_changed();
+            self.end_changes();
         }
     }
 
-    /// Updates the search keys and sums of the changed records. Skips a record that a rule has at
-    /// the moment, because `give_back` notes it again.
-    pub(crate) fn list_changed(&mut self) {
-        let ledger = self.cx.scalars.ledger_id.as_ref();
+    /// Frees the cached accounts of the changed records. A settled one first derives its listing from
+    /// that account, because the archive needs it. Skips a record that a rule has at the moment,
+    /// because `give_back` notes it again.
+    pub(crate) fn end_changes(&mut self) {
         for id in self.work.changing.drain(..) {
             let Some(shared) = self.invoices.get_mut(&id).filter(|known| known.is_changing) else {
                 continue;
             };
             let invoice = Arc::make_mut(shared);
-            let old = invoice.indexed_listing();
-            let new = Listing::of(invoice);
-            if *old != new {
-                self.index.listings.update_rest(ledger, &id, &old, &new);
-                invoice.listing = Some(Arc::new(new));
+            if invoice.indexed.settled.is_some() {
+                invoice.listing = Some(Arc::new(Listing::of(invoice)));
             }
             invoice.is_changing = false;
             invoice.account_cache.clear();

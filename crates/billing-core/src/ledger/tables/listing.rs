@@ -211,8 +211,8 @@ pub(crate) struct CustomerKeys {
 
 impl CustomerKeys {
     /// Returns the customer, if the invoice has an overpayment about which no person has decided.
-    pub(super) fn overpaid_by(&self) -> Option<CustomerId> {
-        self.id.clone().filter(|_| self.has_undecided_excess)
+    pub(super) fn overpaid_by(&self) -> Option<&CustomerId> {
+        self.id.as_ref().filter(|_| self.has_undecided_excess)
     }
 }
 
@@ -266,6 +266,13 @@ impl Listing {
     #[must_use]
     pub fn own_names(&self, ledger: &LedgerId, id: &InvoiceId) -> Vec<String> {
         self.own_names.without(&OwnNames::default(), ledger, id)
+    }
+
+    /// Whether [`crate::Ledger::invoices_with_name`] finds the invoice by this name.
+    #[must_use]
+    pub fn has_name(&self, ledger: &LedgerId, id: &InvoiceId, name: &Reference) -> bool {
+        let is_it = |own: &String| own == name.as_str();
+        self.references.contains(name) || self.own_names(ledger, id).iter().any(is_it)
     }
 
     /// Returns every key by which a search finds the invoice. A month may come several times.

@@ -1,14 +1,13 @@
 //! Indexes the listings of the invoices in memory, and adds up their amounts. Nothing here is part
-//! of the replicated state.
-//!
-//! Rules read only a customer's invoices, so those keys change with each rule. All others change
-//! once for a log entry.
+//! of the replicated state. `search.rs` decides when that happens, and `customers.rs` has the keys
+//! that rules read.
 
 use std::cmp::Reverse;
+use std::sync::Arc;
 
 use billing_types::{Currency, CustomerId, InvoiceId, LedgerId, Reference};
 
-use super::listing::{CustomerKeys, ListPlace, Listing, SearchKey, Sums};
+use super::listing::{ListPlace, Listing, SearchKey, Sums};
 use super::own_names::OwnNameIndex;
 use crate::cow::CowMap;
 use crate::ledger::Ledger;
@@ -18,21 +17,16 @@ use crate::table::{Keyed, Table, hash_bytes};
 #[derive(Clone, Default)]
 pub(crate) struct Listings {
     by_key: Table<IdsOfKey>,
-    /// The customers in `by_key`, for a search by the beginning of an id.
-    pub customers: CowMap<CustomerId, ()>,
     /// The invoices of [`super::listing::Group::Declined`], by currency. The largest amount due
     /// comes first.
     pub declined: CowMap<(Currency, Reverse<u64>, Option<InvoiceId>), ()>,
-    /// By customer, the invoices with an overpayment that is neither refunded, kept nor split.
-    pub overpaid: CowMap<(CustomerId, Option<InvoiceId>), ()>,
     /// Each invoice with its customer, the newest first.
     pub newest: CowMap<ListPlace, Option<CustomerId>>,
     pub sums: Sums,
     own_names: OwnNameIndex,
 }
 
-/// The invoices with one key. They are in order, because every replica's rules must meet a
-/// customer's invoices in the same order.
+/// The invoices with one key, in order.
 #[derive(Clone)]
 struct IdsOfKey {
     key: SearchKey,
@@ -60,8 +54,8 @@ impl Keyed for IdsOfKey {
 }
 
 impl Listings {
-    /// Returns the invoices with this key in order, from the first one above `after`. During a log
-    /// entry, only [`SearchKey::Customer`] is up to date.
+    /// Returns the invoices with this key in order, from the first one above `after`. Has none
+    /// for [`SearchKey::Customer`].
     pub fn ids_with<'a>(
         &'a self,
         key: &SearchKey,
@@ -76,45 +70,8 @@ impl Listings {
         self.by_key.contains(key)
     }
 
-    /// Adds the search keys and amounts of an invoice that comes into memory.
-    pub fn add(&mut self, ledger: Option<&LedgerId>, id: &InvoiceId, listing: &Listing) {
-        let nothing = Listing::default();
-        self.update_customer(id, &nothing.customer, &listing.customer);
-        self.update_rest(ledger, id, &nothing, listing);
-    }
-
-    /// Removes the search keys and amounts of an invoice that leaves the memory.
-    pub fn remove(&mut self, ledger: Option<&LedgerId>, id: &InvoiceId, listing: &Listing) {
-        let nothing = Listing::default();
-        self.update_customer(id, &listing.customer, &nothing.customer);
-        self.update_rest(ledger, id, listing, &nothing);
-    }
-
-    /// Replaces the keys that rules read.
-    pub fn update_customer(&mut self, id: &InvoiceId, old: &CustomerKeys, new: &CustomerKeys) {
-        if old.id != new.id {
-            if let Some(customer) = &old.id
-                && self.remove_id(&SearchKey::Customer(customer.clone()), id)
-            {
-                self.customers.remove(customer);
-            }
-            if let Some(customer) = &new.id
-                && self.insert_id(SearchKey::Customer(customer.clone()), id)
-            {
-                self.customers.insert(customer.clone(), ());
-            }
-        }
-        if let Some(customer) = old.overpaid_by() {
-            self.overpaid.remove(&(customer, Some(id.clone())));
-        }
-        if let Some(customer) = new.overpaid_by() {
-            self.overpaid.insert((customer, Some(id.clone())), ());
-        }
-    }
-
-    /// Replaces the amounts, and the keys that [`Listings::update_customer`] leaves out. The
-    /// references depend on the ledger's id.
-    pub fn update_rest(
+    /// Replaces the invoice's listing `old` by `new`. The references depend on the ledger's id.
+    pub fn update(
         &mut self,
         ledger: Option<&LedgerId>,
         id: &InvoiceId,
@@ -154,19 +111,16 @@ impl Listings {
         self.sums.subtract(old.totals());
     }
 
-    /// Adds an invoice under a key. Returns whether the key is new.
-    fn insert_id(&mut self, key: SearchKey, id: &InvoiceId) -> bool {
+    fn insert_id(&mut self, key: SearchKey, id: &InvoiceId) {
         if let Some(known) = self.by_key.get_mut(&key) {
             known.ids.insert(id.clone(), ());
-            return false;
+        } else {
+            let ids = CowMap::Few(vec![(id.clone(), ())]);
+            self.by_key.insert(IdsOfKey { key, ids });
         }
-        let ids = CowMap::Few(vec![(id.clone(), ())]);
-        self.by_key.insert(IdsOfKey { key, ids });
-        true
     }
 
-    /// Removes an invoice from a key. Returns whether it was the key's last one.
-    fn remove_id(&mut self, key: &SearchKey, id: &InvoiceId) -> bool {
+    fn remove_id(&mut self, key: &SearchKey, id: &InvoiceId) {
         let was_last = self.by_key.get_mut(key).is_some_and(|known| {
             known.ids.remove(id);
             known.ids.is_empty()
@@ -174,7 +128,6 @@ impl Listings {
         if was_last {
             self.by_key.remove(key);
         }
-        was_last
     }
 
     /// Whether both have the same keys, sums and lists. For the check of the invariants.
@@ -186,21 +139,25 @@ impl Listings {
         self.sums == other.sums
             && self.by_key.len() == other.by_key.len()
             && self.by_key.values().all(is_in_other)
-            && self.customers.iter().eq(other.customers.iter())
             && self.own_names.is_equal(&other.own_names)
             && self.declined.iter().eq(other.declined.iter())
             && self.newest.iter().eq(other.newest.iter())
-            && self.overpaid.iter().eq(other.overpaid.iter())
     }
 }
 
 impl Ledger {
+    /// Returns the listing of an invoice, or None if it is not in memory.
+    #[must_use]
+    pub fn listing(&self, id: &InvoiceId) -> Option<Arc<Listing>> {
+        self.invoices.listing(id)
+    }
+
     /// Returns up to `max` invoices in memory that have a payment with this id, in any state, or an
     /// own attempt with this reference. A name in small letters also finds a transfer, a refund or a
     /// return. An invoice may be one that only has early news.
     #[must_use]
     pub fn invoices_with_name(&self, name: &Reference, max: usize) -> Vec<InvoiceId> {
-        let listings = &self.index.listings;
+        let listings = self.listings();
         let key = SearchKey::Reference(name.clone());
         let counted = listings.by_key.get(&key);
         let is_counted = |id: &InvoiceId| counted.is_some_and(|found| found.ids.contains(id));

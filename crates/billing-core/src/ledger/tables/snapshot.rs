@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 use super::archive::{Archive, Totals};
 use super::index::{LaneQueues, index_entries};
 use super::invoice_table::Record;
-use super::listing::Listing;
+use super::listing::{CustomerKeys, Listing};
 use super::packed::unpack;
 use crate::cow::CowMap;
 use crate::ledger::Ledger;
@@ -654,7 +654,12 @@ impl SnapshotLoader {
             ledger.index.update(&id, IndexEntries::default(), others);
             let ledger_id = ledger.cx.scalars.ledger_id.as_ref();
             let listing = Listing::of(invoice);
-            ledger.index.listings.add(ledger_id, &id, &listing);
+            let nobody = CustomerKeys::default();
+            ledger
+                .index
+                .customers
+                .update(&id, &nobody, &listing.customer);
+            ledger.index.search.load(ledger_id, &id, &listing);
             invoice.listing = entries.settled.map(|_| Arc::new(listing));
             settled.extend(entries.settled.map(|token| ((token, id.clone()), ())));
             if let Some(key) = entries.due {

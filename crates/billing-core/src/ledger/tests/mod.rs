@@ -2,9 +2,11 @@
 //! and clones do not change.
 
 pub(crate) mod audit_records;
+mod carried_records;
 pub(crate) mod damage;
 mod new_invoices;
 mod packing;
+mod search_keys;
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -403,7 +405,7 @@ fn extensions_are_hashed_and_survive_a_snapshot_and_the_archive() {
         ledger.with_existing_invoice(&paid, |_, invoice| change(invoice.change()));
         assert!(hashes.insert(ledger.state_hash()));
     }
-    ledger.list_changed();
+    ledger.end_changes();
     let check = |ledger: &Ledger| {
         let invoice = ledger.invoice(&paid).unwrap();
         assert_eq!(invoice.extension.copy, Some(id("other")));
@@ -432,9 +434,11 @@ fn extensions_are_hashed_and_survive_a_snapshot_and_the_archive() {
         number: archived.number,
         record: archived.record,
     }];
+    let mut transfer = RecordEntry::new(&paid, &text("t1"), EntryKind::Transfer);
+    transfer.amount = AmountMinor::new(100).ok();
     let with = WithRecords {
         records,
-        command: submit("paid"),
+        command: Command::RecordEntry(Box::new(transfer)),
     };
     apply_one(&mut ledger, 5, Command::WithRecords(Box::new(with))).unwrap();
     check(&ledger);

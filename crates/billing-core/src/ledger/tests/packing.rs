@@ -82,25 +82,25 @@ fn an_invoice_goes_to_the_archive_with_the_record_and_listing_that_a_repair_deri
 #[test]
 fn a_log_entry_that_changes_thousands_of_invoices_lists_them_all() {
     let mut ledger = bootstrapped(Config::default());
-    let batch: Vec<_> = (0..2_500)
+    let batch: Vec<_> = (0..6_500)
         .map(|nth| (Actor::ledger(), submit(&format!("inv-{nth}"))))
         .collect();
     ledger.apply(stamp(5), &batch);
     let sums = ledger.sums().unwrap();
-    assert_eq!(sums.get(sums.currencies()[0], Group::Open).count, 2_500);
+    assert_eq!(sums.get(sums.currencies()[0], Group::Open).count, 6_500);
     assert_eq!(ledger.check_invariants(), Ok(()));
 }
 
 #[test]
-fn an_invoice_that_a_rule_has_while_the_others_are_listed_is_listed_afterwards() {
+fn an_invoice_that_a_rule_has_while_the_changes_of_others_end_is_finished_afterwards() {
     let mut ledger = busy();
     ledger.with_existing_invoice(&id("pending"), |_, invoice| {
         let submission = invoice.change().submission.as_mut().unwrap();
         submission.amount = AmountMinor::new(700).unwrap();
     });
     billing_leases::Host::lend(&mut ledger, &id("pending"), |ledger, _| {
-        ledger.list_changed()
+        ledger.end_changes()
     });
-    ledger.list_changed();
+    ledger.end_changes();
     assert_eq!(ledger.check_invariants(), Ok(()));
 }

@@ -5,7 +5,7 @@
 //! order, and stores its progress only now and then. The next leader repeats the rest, which changes
 //! nothing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +32,8 @@ const BATCH_RECORDS: u64 = 8 * AUDIT_CHUNK_RECORDS as u64;
 const RECORDS_PER_LOCK: usize = 256;
 /// The same for invoices.
 const INVOICES_PER_LOCK: usize = 64;
+/// The archived invoices that are read and decoded together.
+const RECORDS_PER_READ: usize = 256;
 
 /// Why a check must be repeated.
 #[derive(Debug, thiserror::Error)]
@@ -165,7 +167,7 @@ impl PaymentCheck<'_> {
             });
             tokio::task::yield_now().await;
         }
-        for numbers in archived.chunks(INVOICES_PER_LOCK) {
+        for numbers in archived.chunks(RECORDS_PER_READ) {
             let numbers = numbers.iter().copied().collect();
             for archived in self.archive.records(numbers).await? {
                 let held = HeldPayment::in_record(&archived.record);
@@ -182,21 +184,18 @@ impl PaymentCheck<'_> {
         &self,
         payments: Vec<HeldPayment>,
     ) -> Result<Vec<HeldPayment>, CheckError> {
-        let mut known = Vec::new();
-        let mut others = Vec::new();
-        for payments in payments.chunks(INVOICES_PER_LOCK) {
-            self.read(|ledger| {
-                for payment in payments {
-                    let mut invoices = ledger.invoices_with_payment(&payment.id, None);
-                    if invoices.any(|id| *id != payment.invoice) {
-                        known.push(payment.clone());
-                    } else {
-                        others.push(payment.clone());
-                    }
-                }
-            });
-            tokio::task::yield_now().await;
+        if payments.is_empty() {
+            return Ok(payments);
         }
+        let ids = payments.iter().map(|payment| payment.id.clone()).collect();
+        let mut in_memory = BTreeMap::<Reference, Vec<InvoiceId>>::new();
+        for (id, invoice) in self.read(|ledger| ledger.invoices_with_payments(&ids)) {
+            in_memory.entry(id).or_default().push(invoice);
+        }
+        let (mut known, others): (Vec<_>, Vec<_>) = payments.into_iter().partition(|payment| {
+            let mut invoices = in_memory.get(&payment.id).into_iter().flatten();
+            invoices.any(|id| *id != payment.invoice)
+        });
         if !others.is_empty() && self.has_indexed_archive().await? {
             let search = move |archive: &Archive| with_archived_id(archive, others);
             known.extend(self.archive.archivist.blocking(search).await?);

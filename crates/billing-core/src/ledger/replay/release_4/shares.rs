@@ -150,14 +150,8 @@ fn earlier_excesses_v4(ledger: &Ledger, id: &InvoiceId) -> Vec<RecordedPayment> 
         return Vec::new();
     };
     let has_due_date = new.stated().and_then(|stated| stated.has_due_date) == Some(true);
-    let start = (bill.customer.clone(), None);
-    let overpaid = ledger
-        .index
-        .listings
-        .overpaid
-        .iter_after(Some(&start))
-        .take_while(|((customer, _), ())| *customer == bill.customer)
-        .filter_map(|((_, holder), ())| ledger.invoice(holder.as_ref()?));
+    let overpaid = ledger.index.customers.overpaid_by(&bill.customer);
+    let overpaid = overpaid.filter_map(|holder| ledger.invoice(holder));
     let mut payments = Vec::new();
     for paid in overpaid.filter(|invoice| invoice.id != *id) {
         let invoiced = paid.stated_amount().map(AmountMinor::get);
