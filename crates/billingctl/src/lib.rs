@@ -19,6 +19,7 @@ mod invoices;
 mod members;
 mod old_release;
 mod output;
+mod packed;
 mod progress;
 mod refusal;
 mod survey;

@@ -182,6 +182,12 @@ impl From<v1::ReportPaymentRequest> for PaymentNews {
     }
 }
 
+impl From<PaymentNews> for v1::ReportPaymentRequest {
+    fn from(news: PaymentNews) -> Self {
+        news.0
+    }
+}
+
 pub(super) fn unix_ms(at: SystemTime) -> i64 {
     let at = prost_types::Timestamp::from(at);
     let ms = i64::from(at.nanos / 1_000_000);

@@ -5,8 +5,7 @@ use std::{collections::HashSet, fmt, io::Read};
 
 use billing_explain::typed::{folded, quoted, wrong};
 use billing_sheets::{
-    Broken, Column, Entry, Header, Options, Row, Table, Unreadable, is_one_of, split_offset,
-    split_time,
+    Broken, Column, Entry, Header, Options, Table, Unreadable, is_one_of, split_offset, split_time,
 };
 use billing_types::Reference;
 use jiff::{
@@ -15,6 +14,7 @@ use jiff::{
     tz::TimeZone,
 };
 
+use super::cells::Cells;
 use super::payment_cells::{AmountCell, AmountColumn, dates, has_currencies, zone_of_dates};
 use super::payments::PAYMENTS_MAX;
 use crate::args::PaymentSheet;
@@ -41,12 +41,15 @@ const COLUMNS: [Column; 9] = [
         .aliases("refundid disputeid chargebackid"),
 ];
 // Indexes into `COLUMNS`.
+const PAYMENT: usize = 0;
+const STATUS: usize = 1;
 const DATE: usize = 2;
 const AMOUNT: usize = 3;
 const CURRENCY: usize = 4;
 const REFERENCE: usize = 5;
 const KEY: usize = 6;
 const INVOICE: usize = 7;
+const RETURN: usize = 8;
 
 /// The words for each status, folded. Words whose meaning differs between providers are left out,
 /// such as `disputed`, unless all of their meanings are safe as "pending".
@@ -79,7 +82,28 @@ const MONEY_BACK_HEADINGS: [(Status, &str); 2] = [
     ),
 ];
 
-type ExportRow = Row<{ COLUMNS.len() }>;
+/// The text of a line.
+#[derive(Debug)]
+struct ExportRow {
+    /// In the order of [`COLUMNS`].
+    read: Cells,
+    /// In the order of the file.
+    all: Cells,
+}
+
+impl ExportRow {
+    /// Returns the cell in one of the [`COLUMNS`]. Empty if the file lacks that column.
+    fn cell(&self, nth: usize) -> &str {
+        self.read.get(nth).unwrap_or_default()
+    }
+
+    fn return_id(&self) -> &str {
+        match self.cell(RETURN) {
+            id if id == self.cell(PAYMENT) => "",
+            id => id,
+        }
+    }
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
@@ -149,24 +173,50 @@ pub struct MoneyBackCell {
 #[derive(Debug)]
 pub struct ExportLine {
     pub line: u64,
-    pub payment_id: String,
     pub status: Status,
     pub date: Option<Dated>,
     /// None: the file has no amounts. An error matters only for an own payment.
     pub amount: Option<Result<AmountCell, String>>,
-    /// May be empty.
-    pub currency: String,
-    /// The cells for the reference and the key that are not empty. Either may hold the other.
-    pub attempt_names: Vec<String>,
-    /// May be empty.
-    pub invoice_id: String,
-    /// The id of the return or the refund. Empty: it has none of its own.
-    pub return_id: String,
     /// Why the line may be money that went back, although its status is that of a payment.
     pub doubt: Option<String>,
     pub money_back: Vec<MoneyBackCell>,
+    row: ExportRow,
+}
+
+impl ExportLine {
+    pub fn payment_id(&self) -> &str {
+        self.row.cell(PAYMENT)
+    }
+
+    /// May be empty.
+    pub fn currency(&self) -> &str {
+        self.row.cell(CURRENCY)
+    }
+
+    /// The cells for the reference and the key that are not empty. Either may hold the other.
+    pub fn attempt_names(&self) -> impl Iterator<Item = &str> {
+        let names = [REFERENCE, KEY].map(|nth| self.row.cell(nth));
+        names.into_iter().filter(|name| !name.is_empty())
+    }
+
+    pub fn has_attempt_name(&self) -> bool {
+        self.attempt_names().next().is_some()
+    }
+
+    /// May be empty.
+    pub fn invoice_id(&self) -> &str {
+        self.row.cell(INVOICE)
+    }
+
+    /// The id of the return or the refund. Empty: it has none of its own.
+    pub fn return_id(&self) -> &str {
+        self.row.return_id()
+    }
+
     /// All cells, also those of the columns that are not read.
-    pub cells: Vec<String>,
+    pub fn cells(&self) -> impl Iterator<Item = &str> {
+        self.row.all.iter()
+    }
 }
 
 #[derive(Debug, Default)]
@@ -193,10 +243,17 @@ pub fn read_export(
     let mut table = Table::open(input, COLUMNS, options)?;
     table.numbers_after_amount = sheet.numbers_after_amount;
     let mut export = Export::default();
+    let mut numbers = Vec::new();
     let mut rows = Vec::new();
     while let Some(entry) = table.next() {
         match entry? {
-            Entry::Row(row) => rows.push(row),
+            Entry::Row(row) => {
+                numbers.push(row.line);
+                rows.push(ExportRow {
+                    read: Cells::new(&row.cells),
+                    all: Cells::new(&row.all),
+                });
+            }
             Entry::Broken(broken) => {
                 export.broken.push(broken);
                 export.broken_payments.extend(table.broken_ids().to_vec());
@@ -218,8 +275,7 @@ pub fn read_export(
         .into_iter()
         .any(|nth| header.heading(nth).is_some());
 
-    let column =
-        |nth: usize| -> Vec<_> { rows.iter().map(|row| row.cells[nth].as_str()).collect() };
+    let column = |nth: usize| -> Vec<_> { rows.iter().map(|row| row.cell(nth)).collect() };
     let amounts = header
         .heading(AMOUNT)
         .map(|heading| {
@@ -231,15 +287,15 @@ pub fn read_export(
     let days = dates(&column(DATE), sheet.dates, today.saturating_add(1.day()));
     let zone =
         zone_of_dates(header.heading(DATE), &column(DATE), zone).map_err(Unreadable::Refused)?;
-    for (row, day) in rows.into_iter().zip(days) {
-        let line = row.line;
-        let payment_id = row.cells[0].clone();
+    export.lines.reserve_exact(rows.len());
+    for ((line, row), day) in numbers.into_iter().zip(rows).zip(days) {
+        let payment_id = row.cell(PAYMENT).to_owned();
         let read = day
             .and_then(|day| {
-                day.map(|day| dated(&row.cells[DATE], day, zone.as_ref()))
+                day.map(|day| dated(row.cell(DATE), day, zone.as_ref()))
                     .transpose()
             })
-            .and_then(|date| export_line(row, header, amounts, date));
+            .and_then(|date| export_line(line, row, header, amounts, date));
         match read {
             Ok(line) => export.lines.push(line),
             Err(reason) => {
@@ -263,10 +319,7 @@ fn check_currency(header: &Header, rows: &[ExportRow]) -> Result<(), String> {
     }
     for (place, heading) in header.unused() {
         let cells = rows.iter().filter_map(|row| row.all.get(place));
-        let cells: Vec<_> = cells
-            .map(String::as_str)
-            .filter(|cell| !cell.is_empty())
-            .collect();
+        let cells: Vec<_> = cells.filter(|cell| !cell.is_empty()).collect();
         if has_currencies(heading, &cells) {
             return Err(format!(
                 "{} may be the currency of the amounts: pass --columns {}, or --columns {} if each is in its invoice's currency",
@@ -301,38 +354,29 @@ fn dated(cell: &str, day: Date, zone: Option<&TimeZone>) -> Result<Dated, String
 }
 
 fn export_line(
+    line: u64,
     row: ExportRow,
     header: &Header,
     amounts: Option<AmountColumn>,
     date: Option<Dated>,
 ) -> Result<ExportLine, String> {
-    let [
-        payment_id,
-        word,
-        _,
-        amount,
-        currency,
-        reference,
-        key,
-        invoice_id,
-        mut return_id,
-    ] = row.cells;
-    Reference::new(&payment_id).map_err(|_| {
+    let payment_id = row.cell(PAYMENT);
+    let word = row.cell(STATUS);
+    let currency = row.cell(CURRENCY);
+    let return_id = row.return_id();
+    Reference::new(payment_id).map_err(|_| {
         let bound = "payment_id must be 1..=128 bytes of visible text";
-        wrong(&payment_id, &bound)
+        wrong(payment_id, &bound)
     })?;
     let known = STATUS_WORDS
         .iter()
-        .find(|(_, words)| is_one_of(words, &word));
+        .find(|(_, words)| is_one_of(words, word));
     let Some(&(status, _)) = known else {
         let bound = "status must be succeeded, pending, failed, returned, refunded or reversed";
-        return Err(wrong(&word, &bound));
+        return Err(wrong(word, &bound));
     };
-    if return_id == payment_id {
-        return_id.clear();
-    }
     let mut doubt = None;
-    let mut amount = amount.as_str();
+    let mut amount = row.cell(AMOUNT);
     let unsigned = without_sign(amount);
     if status.is_money_back() {
         amount = &unsigned;
@@ -344,7 +388,7 @@ fn export_line(
             return Err(rule.to_owned());
         }
     } else if !return_id.is_empty() {
-        doubt = Some(format!("it has the return_id {}", quoted(&return_id)));
+        doubt = Some(format!("it has the return_id {}", quoted(return_id)));
     } else {
         doubt = header.unused().find_map(|(place, heading)| {
             let cell = row.all.get(place)?;
@@ -356,7 +400,7 @@ fn export_line(
         .unused()
         .filter_map(|(place, heading)| {
             let cell = row.all.get(place)?;
-            let amount = || amounts?.cell(&without_sign(cell), &currency).ok();
+            let amount = || amounts?.cell(&without_sign(cell), currency).ok();
             Some(MoneyBackCell {
                 status: money_back_under(heading, cell)?,
                 amount: amount(),
@@ -365,21 +409,13 @@ fn export_line(
         })
         .collect();
     Ok(ExportLine {
-        line: row.line,
-        payment_id,
+        line,
         status,
         date,
-        amount: amounts.map(|column| column.cell(amount, &currency)),
-        currency,
-        attempt_names: [reference, key]
-            .into_iter()
-            .filter(|name| !name.is_empty())
-            .collect(),
-        invoice_id,
-        return_id,
+        amount: amounts.map(|column| column.cell(amount, currency)),
         doubt,
         money_back,
-        cells: row.all,
+        row,
     })
 }
 

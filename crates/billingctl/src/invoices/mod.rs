@@ -1,5 +1,6 @@
 //! Files of invoices and payments: reads them, and generates invoices for tests.
 
+mod cells;
 mod columns;
 mod currency_columns;
 mod export;

@@ -2,11 +2,13 @@
 //! rows.
 
 use std::{
+    cell::Cell,
     io::{self, Write},
     marker::PhantomData,
 };
 
 use billing_explain::csv;
+use serde::{Serialize, Serializer, ser::SerializeMap};
 
 use super::{Json, table};
 use crate::{args::Format, text::clean};
@@ -92,9 +94,11 @@ impl<'a> Printer<'a> {
         summary: Json,
     ) -> io::Result<()> {
         if self.format == Format::Json {
-            let rows = rows.into_iter().map(R::json).collect();
-            let list = Json::Object([(field.into(), Json::List(rows))].into());
-            return self.json_document(&list.merge(summary));
+            return self.json_document(&JsonReport {
+                field,
+                rows: JsonRows(Cell::new(rows)),
+                summary,
+            });
         }
         self.rows(field, rows, false, empty)?;
         self.below(lines)
@@ -165,7 +169,7 @@ impl<'a> Printer<'a> {
         }
     }
 
-    fn json_document(&mut self, json: &Json) -> io::Result<()> {
+    fn json_document(&mut self, json: &impl Serialize) -> io::Result<()> {
         serde_json::to_writer_pretty(&mut *self.out, json)?;
         writeln!(self.out)
     }
@@ -173,6 +177,35 @@ impl<'a> Printer<'a> {
     fn json_line(&mut self, json: &Json) -> io::Result<()> {
         serde_json::to_writer(&mut *self.out, json)?;
         writeln!(self.out)
+    }
+}
+
+/// One object with the rows under `field`, and then the fields of `summary`.
+struct JsonReport<R> {
+    field: &'static str,
+    rows: JsonRows<R>,
+    summary: Json,
+}
+
+impl<R: Row> Serialize for JsonReport<R> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut object = serializer.serialize_map(None)?;
+        object.serialize_entry(self.field, &self.rows)?;
+        if let Json::Object(fields) = &self.summary {
+            for (name, value) in fields {
+                object.serialize_entry(name, value)?;
+            }
+        }
+        object.end()
+    }
+}
+
+/// Converts one row at a time, because the JSON of a row takes over a kB. Writing uses the rows up.
+struct JsonRows<R>(Cell<Vec<R>>);
+
+impl<R: Row> Serialize for JsonRows<R> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.take().into_iter().map(R::json))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::pin::pin;
+use std::rc::Rc;
 
 use billing_client::Client;
 use billing_explain::facts::EntryFacts;
@@ -19,7 +20,7 @@ use super::{
 };
 use crate::{
     cluster::Cluster, commands::context::list_request, failure::Problem, invoices::ExportLine,
-    output::InvoiceFacts,
+    output::InvoiceFacts, packed::Packed,
 };
 
 /// A number with fewer digits is taken for a payment's id only in the column for that.
@@ -34,24 +35,46 @@ pub struct Period {
     pub before: Timestamp,
 }
 
-/// The part of the ledger that concerns an export.
-pub struct Known {
+/// The part of the ledger that concerns an export. `'a` is the lifetime of the export's lines.
+pub struct Known<'a> {
     pub id: LedgerId,
     /// Charges are not allowed yet, so a restore may have lost invoices and attempts.
     pub is_restored: bool,
     /// The invoices that a line names, and those with an unknown attempt.
-    pub invoices: BTreeMap<String, InvoiceFacts>,
-    /// An empty state for each invoice that a line names, and that nobody has stated yet.
-    pub unstated: BTreeMap<String, InvoiceFacts>,
+    invoices: BTreeMap<Rc<str>, Packed<v1::InvoiceBalance>>,
+    /// Those of `invoices` that have an unknown attempt.
+    in_doubt: BTreeSet<Rc<str>>,
+    /// The invoices that a line names, and that nobody has stated yet.
+    unstated: BTreeSet<Rc<str>>,
     /// The key of each reference in the file.
     references: HashMap<String, IdempotencyKey>,
     /// For each payment of the file, the invoices that have it.
-    pub holders: HashMap<String, Vec<String>>,
+    pub holders: HashMap<&'a str, Vec<Rc<str>>>,
     /// For each payment of the file, the invoices on which it has failed, was struck, or waits as
     /// early news.
-    pub former_holders: HashMap<String, Vec<String>>,
+    pub former_holders: HashMap<&'a str, Vec<Rc<str>>>,
     /// The invoice of each own payment whose id stands in any cell of the file.
-    pub mentioned: HashMap<String, String>,
+    pub mentioned: HashMap<&'a str, Rc<str>>,
+}
+
+/// One of the invoices of [`Known`].
+#[derive(Clone, Copy)]
+pub struct Invoice<'a> {
+    pub id: &'a str,
+    /// None: it is not stated yet, and counts as empty.
+    message: Option<&'a Packed<v1::InvoiceBalance>>,
+}
+
+impl Invoice<'_> {
+    /// Parses the invoice. The result takes several kB, so never keep one for each line.
+    pub fn state(self) -> InvoiceFacts {
+        let Some(message) = self.message else {
+            let mut empty = InvoiceFacts::default();
+            empty.id = InvoiceId::new(self.id).ok();
+            return empty;
+        };
+        message.unpack().into()
+    }
 }
 
 /// The texts of a file that can name something in the ledger.
@@ -72,9 +95,9 @@ impl<'a> Wanted<'a> {
         let mut wanted = Wanted::default();
         let prefix = format!("{ledger}.");
         for line in lines {
-            wanted.payments.insert(&line.payment_id);
-            wanted.invoices.insert(line.invoice_id.clone());
-            for name in &line.attempt_names {
+            wanted.payments.insert(line.payment_id());
+            wanted.invoices.insert(line.invoice_id().to_owned());
+            for name in line.attempt_names() {
                 if let Ok(key) = IdempotencyKey::parse(name) {
                     wanted.has_keys |= name.starts_with(&prefix);
                     wanted.invoices.insert(key.invoice.to_string());
@@ -93,16 +116,16 @@ impl<'a> Wanted<'a> {
 
 /// Returns the words of the line that can be a payment's id or a reference.
 fn distinct_words(line: &ExportLine) -> impl Iterator<Item = &str> {
-    let all = line.cells.iter().flat_map(|cell| words(cell));
+    let all = line.cells().flat_map(words);
     all.filter(|word| is_distinct(word))
 }
 
-impl Known {
+impl<'a> Known<'a> {
     pub async fn read(
         cluster: &Cluster,
-        lines: &[ExportLine],
+        lines: &'a [ExportLine],
         period: Option<Period>,
-    ) -> Result<Known, Problem> {
+    ) -> Result<Known<'a>, Problem> {
         let client = &cluster.client().await?;
         let ledger = client.ledger(false).await?;
         let id = LedgerId::new(&cluster.status().await?.ledger_id)
@@ -112,7 +135,8 @@ impl Known {
             id,
             is_restored: !ledger.charges_allowed,
             invoices: BTreeMap::new(),
-            unstated: BTreeMap::new(),
+            in_doubt: BTreeSet::new(),
+            unstated: BTreeSet::new(),
             references: HashMap::new(),
             holders: HashMap::new(),
             former_holders: HashMap::new(),
@@ -123,7 +147,7 @@ impl Known {
         let references = wanted.references.iter().map(String::as_str);
         let names = wanted.payments.iter().copied().chain(references);
         known.read_names(client, wanted, names.collect()).await?;
-        let new = lines.iter().filter(|line| known.is_new(&line.payment_id));
+        let new = lines.iter().filter(|line| known.is_new(line.payment_id()));
         let words = new.flat_map(distinct_words);
         let words = words.filter(|word| !wanted.payments.contains(word));
         known.read_names(client, wanted, words.collect()).await?;
@@ -139,6 +163,29 @@ impl Known {
             }
         }
         Ok(known)
+    }
+
+    pub fn invoice(&self, id: &str) -> Option<Invoice<'_>> {
+        let (id, message) = self.invoices.get_key_value(id)?;
+        Some(Invoice {
+            id,
+            message: Some(message),
+        })
+    }
+
+    /// Returns the invoices that have an unknown attempt, in order of id.
+    pub fn with_unknown_attempt(&self) -> impl Iterator<Item = Invoice<'_>> {
+        self.in_doubt.iter().filter_map(|id| self.invoice(id))
+    }
+
+    pub fn has_unknown_attempt(&self, id: &str) -> bool {
+        self.in_doubt.contains(id)
+    }
+
+    /// Returns an empty invoice, if a line names this id and nobody has stated it yet.
+    pub fn unstated(&self, id: &str) -> Option<Invoice<'_>> {
+        let id = self.unstated.get(id)?;
+        Some(Invoice { id, message: None })
     }
 
     /// Whether no invoice has a payment with this id, in any state.
@@ -157,26 +204,32 @@ impl Known {
             .map(|key| key.invoice)
     }
 
+    fn keep(&mut self, id: Rc<str>, state: &InvoiceFacts) {
+        if unknown_attempt(state).is_some() {
+            self.in_doubt.insert(Rc::clone(&id));
+        }
+        self.invoices.insert(id, Packed::new(state.message()));
+    }
+
     async fn read_invoices(
         &mut self,
         client: &Client,
-        wanted: &Wanted<'_>,
+        wanted: &Wanted<'a>,
         ids: BTreeSet<&str>,
     ) -> Result<(), Problem> {
-        let is_read = |id: &str| self.invoices.contains_key(id) || self.unstated.contains_key(id);
+        let is_read = |id: &str| self.invoices.contains_key(id) || self.unstated.contains(id);
         let ids: Vec<_> = ids.into_iter().filter(|id| !is_read(id)).collect();
         for ids in ids.chunks(INVOICES_PER_READ) {
             for (id, found) in ids.iter().zip(client.get_balances(ids, false).await?) {
+                let id = Rc::from(*id);
                 let state = found.map(InvoiceFacts::from);
                 if state.as_ref().is_none_or(is_unstated) {
-                    let mut empty = InvoiceFacts::default();
-                    empty.id = InvoiceId::new(id).ok();
-                    self.unstated.insert((*id).to_owned(), empty);
+                    self.unstated.insert(Rc::clone(&id));
                 }
                 if let Some(state) = state {
-                    self.note_payments(&state, wanted);
+                    self.note_payments(&id, &state, wanted);
                     self.note_references(&state, wanted);
-                    self.invoices.insert((*id).to_owned(), state);
+                    self.keep(id, &state);
                 }
             }
         }
@@ -187,7 +240,7 @@ impl Known {
     async fn read_names(
         &mut self,
         client: &Client,
-        wanted: &Wanted<'_>,
+        wanted: &Wanted<'a>,
         names: BTreeSet<&str>,
     ) -> Result<(), Problem> {
         let is_valid = |name: &&str| Reference::new(name).is_ok();
@@ -201,16 +254,17 @@ impl Known {
             if let Some(key) = key.flatten() {
                 self.references.insert(name.to_ascii_uppercase(), key);
             } else if self
-                .invoices
-                .get(&invoice)
+                .invoice(&invoice)
+                .map(Invoice::state)
                 .is_none_or(|state| state.bill.is_none() && state.entry(name).is_none())
             {
-                if wanted.words.contains(name) {
-                    self.mentioned.insert(name.to_owned(), invoice.clone());
+                let invoice = Rc::from(invoice);
+                if let Some(word) = wanted.words.get(name) {
+                    self.mentioned.insert(word, Rc::clone(&invoice));
                 }
-                if wanted.payments.contains(name) {
+                if let Some(payment) = wanted.payments.get(name) {
                     self.former_holders
-                        .entry(name.to_owned())
+                        .entry(payment)
                         .or_default()
                         .push(invoice);
                 }
@@ -223,7 +277,7 @@ impl Known {
     async fn read_list(
         &mut self,
         client: &Client,
-        wanted: &Wanted<'_>,
+        wanted: &Wanted<'a>,
         request: v1::ListBalancesRequest,
     ) -> Result<(), Problem> {
         let tries_lost_attempts = request
@@ -241,11 +295,12 @@ impl Known {
             if self.invoices.contains_key(state.invoice_id()) {
                 continue;
             }
-            if self.note_payments(&state, wanted)
+            let id = Rc::from(state.invoice_id());
+            if self.note_payments(&id, &state, wanted)
                 || self.references.len() > before
                 || unknown_attempt(&state).is_some()
             {
-                self.invoices.insert(state.invoice_id().to_owned(), state);
+                self.keep(id, &state);
             }
         }
         Ok(())
@@ -253,20 +308,19 @@ impl Known {
 
     /// Whether a line has a reference that no attempt of the invoices read so far can have. Until
     /// charges are allowed, that may be in any cell.
-    fn has_unknown_reference(&mut self, lines: &[ExportLine], wanted: &Wanted<'_>) -> bool {
+    fn has_unknown_reference(&mut self, lines: &[ExportLine], wanted: &Wanted<'a>) -> bool {
         if self.references.len() == wanted.references.len() {
             return false;
         }
         let invoices = std::mem::take(&mut self.invoices);
-        for state in invoices.values() {
-            self.note_lost_references(state, wanted);
+        for message in invoices.values() {
+            self.note_lost_references(&message.unpack().into(), wanted);
         }
         self.invoices = invoices;
         lines.iter().any(|line| {
             let is_unknown =
-                |name: &str| is_reference(name) && self.key_of(name, &line.invoice_id).is_none();
-            (self.is_new(&line.payment_id)
-                && line.attempt_names.iter().any(|name| is_unknown(name)))
+                |name: &str| is_reference(name) && self.key_of(name, line.invoice_id()).is_none();
+            (self.is_new(line.payment_id()) && line.attempt_names().any(is_unknown))
                 || (self.is_restored && distinct_words(line).any(is_unknown))
         })
     }
@@ -277,9 +331,8 @@ impl Known {
         let reference = reference.to_ascii_uppercase();
         self.references.get(&reference).cloned().or_else(|| {
             let last = self
-                .invoices
-                .get(invoice_id)
-                .map_or(0, |state| state.attempts);
+                .invoice(invoice_id)
+                .map_or(0, |invoice| invoice.state().attempts);
             self.keys_near(invoice_id, last)
                 .find(|key| key.reference() == reference)
         })
@@ -306,7 +359,7 @@ impl Known {
         )
     }
 
-    fn note_references(&mut self, state: &InvoiceFacts, wanted: &Wanted<'_>) {
+    fn note_references(&mut self, state: &InvoiceFacts, wanted: &Wanted<'a>) {
         for attempt in attempts(state) {
             if wanted.references.contains(&attempt.reference)
                 && let Ok(key) = attempt.key.parse()
@@ -317,7 +370,7 @@ impl Known {
     }
 
     /// Tries the references of the attempts that a restore may have lost.
-    fn note_lost_references(&mut self, state: &InvoiceFacts, wanted: &Wanted<'_>) {
+    fn note_lost_references(&mut self, state: &InvoiceFacts, wanted: &Wanted<'a>) {
         if !state.has_own_charges() || wanted.references.is_empty() {
             return;
         }
@@ -330,7 +383,12 @@ impl Known {
     }
 
     /// Returns whether the file has a payment of this invoice.
-    fn note_payments(&mut self, state: &InvoiceFacts, wanted: &Wanted<'_>) -> bool {
+    fn note_payments(
+        &mut self,
+        invoice: &Rc<str>,
+        state: &InvoiceFacts,
+        wanted: &Wanted<'a>,
+    ) -> bool {
         let receipts = state
             .entries
             .iter()
@@ -348,22 +406,26 @@ impl Known {
         let mut is_wanted = false;
         for (id, is_void) in receipts.chain(live).chain(lost) {
             let is_own = || state.has_own_charges() && state.entry(id).is_none_or(has_provider_id);
-            if wanted.words.contains(id) && is_own() {
-                let invoice = state.invoice_id().to_owned();
-                self.mentioned.insert(id.to_owned(), invoice);
+            if let Some(word) = wanted.words.get(id)
+                && is_own()
+            {
+                self.mentioned.insert(word, Rc::clone(invoice));
             }
-            if !wanted.payments.contains(id) {
+            let Some(payment) = wanted.payments.get(id) else {
                 continue;
-            }
+            };
             is_wanted = true;
             let index = if is_void {
                 &mut self.former_holders
             } else {
                 &mut self.holders
             };
-            let holders = index.entry(id.to_owned()).or_default();
-            if holders.last().is_none_or(|last| last != state.invoice_id()) {
-                holders.push(state.invoice_id().to_owned());
+            // Most payments have one invoice.
+            let holders = index
+                .entry(payment)
+                .or_insert_with(|| Vec::with_capacity(1));
+            if holders.last() != Some(invoice) {
+                holders.push(Rc::clone(invoice));
             }
         }
         is_wanted
@@ -374,12 +436,12 @@ impl Known {
 /// first audit records that lead to any, so it reads few invoices beside those of the file.
 pub async fn lacking_payments(
     cluster: &Cluster,
-    known: &Known,
+    known: &Known<'_>,
     lines: &[ExportLine],
     period: Period,
 ) -> Result<Vec<(String, String)>, Problem> {
     let client = &cluster.client().await?;
-    let in_file: HashSet<_> = lines.iter().map(|line| line.payment_id.as_str()).collect();
+    let in_file: HashSet<_> = lines.iter().map(ExportLine::payment_id).collect();
     let lacking_of = |state: &InvoiceFacts| -> Vec<_> {
         let joined = state.own_charge().map_or(&[][..], |own| &own.joined);
         let has_second_id = |id: &str| {
@@ -392,7 +454,11 @@ pub async fn lacking_payments(
             .map(|id| (id.to_owned(), state.invoice_id().to_owned()))
             .collect()
     };
-    let mut lacking: Vec<_> = known.invoices.values().flat_map(lacking_of).collect();
+    let mut lacking: Vec<_> = known
+        .invoices
+        .values()
+        .flat_map(|message| lacking_of(&message.unpack().into()))
+        .collect();
     let first = search::audit_index_at(client, period.since).await?;
     let mut pages = pin!(
         client

@@ -44,7 +44,7 @@ pub fn money(line: &ExportLine, state: &InvoiceFacts) -> Result<Option<Money>, S
     let Some(amount) = &line.amount else {
         return Ok(None);
     };
-    let of_line = || match currencies(&line.currency)[..] {
+    let of_line = || match currencies(line.currency())[..] {
         [only] => Some(only),
         _ => None,
     };

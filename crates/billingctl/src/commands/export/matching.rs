@@ -2,13 +2,14 @@
 //! contradict each other or the ledger. Calls nothing.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::rc::Rc;
 
 use billing_explain::facts::EntryFacts;
 use billing_proto::v1;
 use billing_types::IdempotencyKey;
 use jiff::tz::TimeZone;
 
-use super::ledger::{Known, attempts, began_at, is_reference, lost, unknown_attempt};
+use super::ledger::{Invoice, Known, attempts, began_at, is_reference, lost, unknown_attempt};
 use super::lines::{has_failed, minor, newest, words};
 use crate::{
     invoices::{Export, ExportLine, Status},
@@ -41,7 +42,9 @@ pub enum Owner<'a> {
 
 /// The invoice and the attempt of an own payment.
 pub struct Target<'a> {
-    pub state: &'a InvoiceFacts,
+    pub invoice: Invoice<'a>,
+    /// Nobody has stated the invoice yet, so the ledger only keeps its news.
+    pub is_early: bool,
     /// The key of its attempt, as the file or the ledger has it.
     pub key: Option<String>,
     /// Set if the file names only the invoice, and `key` is that of the attempt which fits.
@@ -70,32 +73,36 @@ pub enum Inferred {
 /// Groups the lines by payment, in the order of the file, and finds the owner of each.
 pub fn match_payments<'a>(
     export: &'a Export,
-    known: &'a Known,
+    known: &'a Known<'a>,
     zone: &TimeZone,
 ) -> Vec<Payment<'a>> {
     let mut places = HashMap::new();
     let mut groups: Vec<Vec<&ExportLine>> = Vec::new();
     for line in &export.lines {
-        let place = *places.entry(&line.payment_id).or_insert(groups.len());
+        let place = *places.entry(line.payment_id()).or_insert(groups.len());
         if place == groups.len() {
-            groups.push(Vec::new());
+            // Most payments have one line.
+            groups.push(Vec::with_capacity(1));
         }
         groups[place].push(line);
     }
-    let names = export.lines.iter().flat_map(|line| &line.attempt_names);
+    let names = export.lines.iter().flat_map(ExportLine::attempt_names);
     let prefix = format!("{}.", known.id);
     let keys = names.filter(|name| name.starts_with(&prefix));
-    let unknown = known.invoices.values().filter_map(unknown_attempt);
+    let unknown_key = |invoice: Invoice<'_>| Some(unknown_attempt(&invoice.state())?.key.clone());
     let matcher = Matcher {
         export,
         known,
-        longest_key: keys.map(String::len).max().unwrap_or(0),
-        unknown_keys: unknown.map(|attempt| attempt.key.as_str()).collect(),
+        longest_key: keys.map(str::len).max().unwrap_or(0),
+        unknown_keys: known
+            .with_unknown_attempt()
+            .filter_map(unknown_key)
+            .collect(),
     };
     let mut payments: Vec<_> = groups
         .into_iter()
         .map(|lines| Payment {
-            id: &lines[0].payment_id,
+            id: lines[0].payment_id(),
             owner: matcher.owner(&lines).unwrap_or_else(Owner::Refused),
             lines,
         })
@@ -121,7 +128,7 @@ fn mark_live_attempts(payments: &mut [Payment<'_>]) {
             }
             target.follows_other = !is_pending(&payment.lines) && !succeeded.insert(key.clone());
             if target.inferred == Some(Inferred::WithoutId) {
-                named_invoices.insert(target.state.invoice_id());
+                named_invoices.insert(target.invoice.id);
             }
         }
     }
@@ -130,7 +137,7 @@ fn mark_live_attempts(payments: &mut [Payment<'_>]) {
             target.shares_attempt = target.key.as_ref().is_some_and(|key| shared.contains(key));
             target.has_live_attempt = match &target.key {
                 Some(key) => live.contains(key),
-                None => named_invoices.contains(target.state.invoice_id()),
+                None => named_invoices.contains(target.invoice.id),
             };
         }
     }
@@ -143,10 +150,10 @@ fn is_pending(lines: &[&ExportLine]) -> bool {
 
 struct Matcher<'a> {
     export: &'a Export,
-    known: &'a Known,
+    known: &'a Known<'a>,
     /// The length to which the provider may have cut the keys.
     longest_key: usize,
-    unknown_keys: BTreeSet<&'a str>,
+    unknown_keys: BTreeSet<String>,
 }
 
 /// What the lines of one payment name.
@@ -160,35 +167,40 @@ struct Names<'a> {
 
 impl<'a> Matcher<'a> {
     fn owner(&self, lines: &[&'a ExportLine]) -> Result<Owner<'a>, Message> {
-        let id = lines[0].payment_id.as_str();
+        let id = lines[0].payment_id();
         let known = self.known;
         let holders = known.holders.get(id).map_or(&[][..], Vec::as_slice);
         let names = self.names(lines, holders);
         let mut invoices = names.invoices.clone();
-        if !holders.iter().any(|holder| invoices.contains(holder)) {
-            invoices.extend(holders.iter().cloned());
+        if !holders.iter().any(|holder| invoices.contains(&**holder)) {
+            invoices.extend(holders.iter().map(ToString::to_string));
         }
         if invoices.is_empty() {
-            invoices.extend(known.former_holders.get(id).into_iter().flatten().cloned());
+            let former = known.former_holders.get(id).into_iter().flatten();
+            invoices.extend(former.map(ToString::to_string));
         }
+        let with_state = |invoice: Invoice<'a>| (invoice, invoice.state());
         let own = invoices
             .iter()
-            .filter_map(|invoice| known.invoices.get(invoice))
-            .find(|state| state.has_own_charges());
+            .filter_map(|invoice| known.invoice(invoice))
+            .map(with_state)
+            .find(|(_, state)| state.has_own_charges());
         if known.is_new(id) {
-            self.refuse_second_id(lines, own, &names)?;
+            self.refuse_second_id(lines, own.as_ref().map(|(own, _)| own.id), &names)?;
             if own.is_none() {
                 self.refuse_unread_attempt(lines, &names)?;
             }
         }
-        let Some(state) = own.or_else(|| self.unstated(lines, &invoices, &names)) else {
+        let unstated = || self.unstated(lines, &invoices, &names).map(with_state);
+        let Some((found, state)) = own.or_else(unstated) else {
             return self.not_own(lines, &names);
         };
-        let invoice = state.invoice_id();
+        let state = &state;
+        let invoice = found.id;
         if let Some(other) = invoices.iter().find(|other| *other != invoice) {
             let what = match holders.first() {
                 Some(holder) if names.invoices.len() < 2 => {
-                    let named = if holder == invoice { other } else { invoice };
+                    let named = if **holder == *invoice { other } else { invoice };
                     format!("{id} is the payment of invoice {holder}, and cannot also pay {named}")
                 }
                 _ => format!("the file has {id} for two invoices, {invoice} and {other}"),
@@ -203,7 +215,7 @@ impl<'a> Matcher<'a> {
             let what = format!("another line of {id} cannot be read, and may be newer");
             return Err(Message::new(what, "correct that line"));
         }
-        if holders.is_empty() && lines.iter().all(|line| line.invoice_id.is_empty()) {
+        if holders.is_empty() && lines.iter().all(|line| line.invoice_id().is_empty()) {
             self.refuse_cut_key(lines)?;
         }
         let recorded = attempts(state)
@@ -224,7 +236,8 @@ impl<'a> Matcher<'a> {
             return Err(Message::new(what, CORRECT));
         }
         Ok(Owner::Own(Target {
-            state,
+            invoice: found,
+            is_early: state.bill.is_none(),
             key,
             inferred: None,
             has_attempt_name,
@@ -240,15 +253,15 @@ impl<'a> Matcher<'a> {
         lines: &[&ExportLine],
         invoices: &BTreeSet<String>,
         names: &Names<'_>,
-    ) -> Option<&'a InvoiceFacts> {
+    ) -> Option<Invoice<'a>> {
         let known = self.known;
         // A key alone may be cut, unless a restore explains why the ledger lacks its invoice.
         let is_named = known.is_restored
-            || !known.is_new(&lines[0].payment_id)
-            || lines.iter().any(|line| !line.invoice_id.is_empty());
-        let are_unstated = invoices.iter().all(|id| known.unstated.contains_key(id));
-        let state = known.unstated.get(invoices.first()?);
-        state.filter(|_| is_named && are_unstated && names.foreign.is_none())
+            || !known.is_new(lines[0].payment_id())
+            || lines.iter().any(|line| !line.invoice_id().is_empty());
+        let are_unstated = invoices.iter().all(|id| known.unstated(id).is_some());
+        let invoice = known.unstated(invoices.first()?);
+        invoice.filter(|_| is_named && are_unstated && names.foreign.is_none())
     }
 
     /// Refuses lines that match no own invoice, although a cell has one of our references or keys.
@@ -257,8 +270,8 @@ impl<'a> Matcher<'a> {
         lines: &[&ExportLine],
         names: &Names<'_>,
     ) -> Result<(), Message> {
-        let cells = lines.iter().flat_map(|line| &line.cells);
-        for word in cells.flat_map(|cell| words(cell)) {
+        let cells = lines.iter().flat_map(|line| line.cells());
+        for word in cells.flat_map(words) {
             let Some(invoice) = self.known.invoice_of_attempt(word) else {
                 continue;
             };
@@ -273,25 +286,30 @@ impl<'a> Matcher<'a> {
         Ok(())
     }
 
-    fn names(&self, lines: &[&'a ExportLine], holders: &[String]) -> Names<'a> {
+    fn names(&self, lines: &[&'a ExportLine], holders: &[Rc<str>]) -> Names<'a> {
         let mut names = Names::default();
         for line in lines {
-            if !line.invoice_id.is_empty() {
-                names.invoices.insert(line.invoice_id.clone());
+            if !line.invoice_id().is_empty() {
+                names.invoices.insert(line.invoice_id().to_owned());
             }
-            let invoices = holders.iter().chain([&line.invoice_id]);
-            let own_attempts = invoices
-                .filter_map(|invoice| self.known.invoices.get(invoice))
-                .flat_map(attempts);
-            for name in &line.attempt_names {
-                let is_cut =
-                    |key: &String| key.len() > name.len() && key.starts_with(name.as_str());
-                if own_attempts.clone().any(|attempt| is_cut(&attempt.key)) {
+            if !line.has_attempt_name() {
+                continue;
+            }
+            let holders = holders.iter().map(|holder| &**holder);
+            let states: Vec<_> = holders
+                .chain([line.invoice_id()])
+                .filter_map(|invoice| self.known.invoice(invoice))
+                .map(Invoice::state)
+                .collect();
+            for name in line.attempt_names() {
+                let is_cut = |key: &String| key.len() > name.len() && key.starts_with(name);
+                let mut own_attempts = states.iter().flat_map(attempts);
+                if own_attempts.any(|attempt| is_cut(&attempt.key)) {
                     continue;
                 }
                 let key = match IdempotencyKey::parse(name) {
                     Ok(key) => Some(key).filter(|key| key.ledger == self.known.id),
-                    Err(_) if is_reference(name) => self.known.key_of(name, &line.invoice_id),
+                    Err(_) if is_reference(name) => self.known.key_of(name, line.invoice_id()),
                     // The column has the provider's or the shop's own texts too.
                     Err(_) => continue,
                 };
@@ -313,15 +331,15 @@ impl<'a> Matcher<'a> {
     fn refuse_second_id(
         &self,
         lines: &[&ExportLine],
-        own: Option<&InvoiceFacts>,
+        own: Option<&str>,
         names: &Names<'_>,
     ) -> Result<(), Message> {
         // The description of a new attempt's payment may mention an earlier one.
         let words_max = if names.keys.is_empty() { usize::MAX } else { 1 };
-        let cells = lines.iter().flat_map(|line| &line.cells);
+        let cells = lines.iter().flat_map(|line| line.cells());
         for cell in cells.flat_map(|cell| words(cell).take(words_max)) {
             if let Some(invoice) = self.known.mentioned.get(cell)
-                && own.is_none_or(|state| state.invoice_id() == invoice)
+                && own.is_none_or(|own| *own == **invoice)
             {
                 return Err(Message::new(
                     format!("it also has {cell}, which is a payment of invoice {invoice}"),
@@ -336,11 +354,11 @@ impl<'a> Matcher<'a> {
     /// Refuses a key that may be the start of an unknown attempt's. For example, a provider cuts
     /// `shop.1.inv-61` to the key of `inv-6`.
     fn refuse_cut_key(&self, lines: &[&ExportLine]) -> Result<(), Message> {
-        let names = lines.iter().flat_map(|line| &line.attempt_names);
+        let names = lines.iter().flat_map(|line| line.attempt_names());
         for name in names.filter(|name| name.len() == self.longest_key.max(CUT_CHARS_MIN)) {
-            let mut longer = self.unknown_keys.range(name.as_str()..);
-            if let Some(key) = longer.find(|key| **key != name.as_str())
-                && key.starts_with(name.as_str())
+            let mut longer = self.unknown_keys.range(name.to_owned()..);
+            if let Some(key) = longer.find(|key| *key != name)
+                && key.starts_with(name)
             {
                 return Err(Message::new(
                     format!("the provider may have cut {key} to {name}"),
@@ -364,7 +382,8 @@ impl<'a> Matcher<'a> {
         for invoice in &names.invoices {
             let uncalled =
                 || format!("no application has called charge_once for invoice {invoice}");
-            let refusal = match known.invoices.get(invoice) {
+            let state = known.invoice(invoice).map(Invoice::state);
+            let refusal = match &state {
                 None if may_be_own || is_pending => {
                     Message::new(format!("the ledger lacks invoice {invoice}"), STATE_FIRST)
                 }
@@ -380,7 +399,7 @@ impl<'a> Matcher<'a> {
                 }
                 None | Some(_) => continue,
             };
-            let is_recorded = known.holders.contains_key(&lines[0].payment_id);
+            let is_recorded = known.holders.contains_key(lines[0].payment_id());
             if is_pending || !is_recorded {
                 return Err(refusal);
             }
@@ -407,12 +426,13 @@ fn is_for_workers(state: &InvoiceFacts) -> bool {
 
 /// Gives the unknown attempt's key to a payment that names only its invoice, if the invoice has no
 /// other payment that may be this attempt's.
-fn infer_attempts(payments: &mut [Payment<'_>], known: &Known, zone: &TimeZone) {
+fn infer_attempts(payments: &mut [Payment<'_>], known: &Known<'_>, zone: &TimeZone) {
     let mut candidates: HashMap<&str, Vec<usize>> = HashMap::new();
     for (place, payment) in payments.iter().enumerate() {
         match &payment.owner {
-            Owner::Own(target) => {
-                let Some(attempt) = unknown_attempt(target.state) else {
+            Owner::Own(target) if known.has_unknown_attempt(target.invoice.id) => {
+                let state = target.invoice.state();
+                let Some(attempt) = unknown_attempt(&state) else {
                     continue;
                 };
                 let is_failed = payment
@@ -421,19 +441,19 @@ fn infer_attempts(payments: &mut [Payment<'_>], known: &Known, zone: &TimeZone) 
                     .all(|line| line.status == Status::Failed);
                 let is_candidate = match &target.key {
                     Some(key) => *key == attempt.key,
-                    None => !is_failed && !target.has_own_entry(payment.id),
+                    None => !is_failed && !has_own_entry(&state, payment.id),
                 };
                 if is_candidate {
-                    let invoice = target.state.invoice_id();
+                    let invoice = target.invoice.id;
                     candidates.entry(invoice).or_default().push(place);
                 }
             }
             Owner::Refused(_) => {
                 for line in &payment.lines {
-                    candidates.entry(&line.invoice_id).or_default().push(place);
+                    candidates.entry(line.invoice_id()).or_default().push(place);
                 }
             }
-            Owner::Other => {}
+            Owner::Own(_) | Owner::Other => {}
         }
     }
     for places in candidates.into_values() {
@@ -444,7 +464,7 @@ fn infer_attempts(payments: &mut [Payment<'_>], known: &Known, zone: &TimeZone) 
         if let Owner::Own(target) = owner
             && target.key.is_none()
             && known.is_new(id)
-            && let Some(key) = fitting_key(lines, target.state, zone)
+            && let Some(key) = fitting_key(lines, &target.invoice.state(), zone)
         {
             target.key = Some(key);
             target.inferred = Some(Inferred::Unknown);
@@ -454,17 +474,16 @@ fn infer_attempts(payments: &mut [Payment<'_>], known: &Known, zone: &TimeZone) 
 
 /// Gives a new payment that names only its invoice the key of the attempt that has paid its amount.
 /// The ledger then takes the first id for a payment that has none, and asks about any further one.
-fn infer_paid_attempts(payments: &mut [Payment<'_>], known: &Known) {
+fn infer_paid_attempts(payments: &mut [Payment<'_>], known: &Known<'_>) {
     for Payment { id, lines, owner } in payments {
         let Owner::Own(target) = owner else {
             continue;
         };
-        let state = target.state;
-        if target.key.is_some()
-            || state.open_attempt.is_some()
-            || !known.is_new(id)
-            || has_failed(lines)
-        {
+        if target.key.is_some() || !known.is_new(id) || has_failed(lines) {
+            continue;
+        }
+        let state = &target.invoice.state();
+        if state.open_attempt.is_some() {
             continue;
         }
         let paid: Vec<_> = attempts(state)
@@ -539,20 +558,15 @@ fn fitting_key(lines: &[&ExportLine], state: &InvoiceFacts, zone: &TimeZone) -> 
     (lines.iter().all(fits) && !may_be_earlier).then(|| attempt.key.clone())
 }
 
+/// Whether the ledger has this payment as that of an attempt which has ended.
+pub fn has_own_entry(state: &InvoiceFacts, payment_id: &str) -> bool {
+    state.entry(payment_id).is_some_and(|entry| entry.own)
+}
+
 impl Target<'_> {
-    /// Whether nobody has stated the invoice yet, so that the ledger only keeps its news.
-    pub fn is_early(&self) -> bool {
-        self.state.bill.is_none()
-    }
-
-    /// Whether the ledger has this payment as that of an attempt which has ended.
-    pub fn has_own_entry(&self, payment_id: &str) -> bool {
-        self.state.entry(payment_id).is_some_and(|entry| entry.own)
-    }
-
-    /// Whether the payment belongs to the attempt that has no outcome yet.
-    pub fn is_of_open_attempt(&self) -> bool {
-        let open = self.state.open_attempt.as_ref();
+    /// Whether the payment belongs to the attempt that has no outcome yet. `state` is its invoice's.
+    pub fn is_of_open_attempt(&self, state: &InvoiceFacts) -> bool {
+        let open = state.open_attempt.as_ref();
         open.is_some_and(|open| Some(&open.idempotency_key) == self.key.as_ref())
     }
 }

@@ -11,18 +11,17 @@ pub mod search;
 
 use std::{
     cell::RefCell,
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeSet, HashMap},
     path::Path,
 };
 
-use billing_client::PaymentNews;
 use billing_explain::typed::TimeArg;
-use billing_proto::v1::{ChargeReason, ChargeState, ResolveByExportRequest};
+use billing_proto::v1::{ChargeReason, ChargeState, ReportPaymentRequest, ResolveByExportRequest};
 use billing_types::Rejection;
 use jiff::{Timestamp, ZonedDateTime};
 
 use self::{
-    ledger::{Known, Period, lacking_payments, unknown_attempt},
+    ledger::{Invoice, Known, Period, lacking_payments, unknown_attempt},
     matching::{Owner, Payment, match_payments},
     news::{RECORDED, Step},
     period::Verdict,
@@ -38,15 +37,16 @@ use crate::{
     failure::{Exit, Problem, or_rejection},
     invoices::{ExportLine, read_export},
     output::{InvoiceFacts, Printer},
+    packed::Packed,
     refusal::{Message, explained},
     text::{counted, counted_was, id_argument, span},
 };
 
 /// What the command will send. Each `usize` is a position in the report's items.
-struct Plan {
-    report: Report,
-    /// By invoice, in the order in which to send them.
-    news: BTreeMap<String, Vec<(usize, PaymentNews)>>,
+struct Plan<'a> {
+    report: Report<'a>,
+    /// The news of each invoice are in the order in which to send them.
+    news: Vec<(usize, Packed<ReportPaymentRequest>)>,
     endings: Vec<Ending>,
 }
 
@@ -99,8 +99,8 @@ pub async fn run(
     plan.report.broken = export.broken.clone();
     if let Some(period) = period {
         let refused = plan.refused_lines();
-        for (state, verdict) in period::verdicts(period, &known, &payments, &refused) {
-            plan.add_attempt(state, verdict);
+        for (invoice, verdict) in period::verdicts(period, &known, &payments, &refused) {
+            plan.add_attempt(invoice, verdict);
         }
     }
     let format = context.options.output;
@@ -184,7 +184,7 @@ fn stated_period(
 /// because no flag can answer that before they are named. Without one, their attempts are left.
 fn confirm(
     context: &mut Context<'_, '_>,
-    plan: &mut Plan,
+    plan: &mut Plan<'_>,
     period: Option<Period>,
     yes: bool,
 ) -> Result<(), Problem> {
@@ -234,7 +234,7 @@ fn confirm(
     context.confirm_many(&what)
 }
 
-fn exit(report: &Report) -> Result<Exit, Problem> {
+fn exit(report: &Report<'_>) -> Result<Exit, Problem> {
     let lines = report.count(&[Outcome::Refused]) + report.broken.len() as u64;
     let attempts = report.count(&[Outcome::Left]);
     let mut faults = Vec::new();
@@ -253,23 +253,17 @@ fn exit(report: &Report) -> Result<Exit, Problem> {
     ))
 }
 
-impl Plan {
-    fn of_lines(payments: &[Payment<'_>], now: Timestamp) -> Plan {
+impl<'a> Plan<'a> {
+    fn of_lines(payments: &[Payment<'a>], now: Timestamp) -> Plan<'a> {
         let mut items = Vec::new();
-        let mut all_news: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut all_news = Vec::new();
         let mut has_repeat = false;
         let no_invoice = InvoiceFacts::default();
-        let item_of = |line: &ExportLine, state: &InvoiceFacts| Item {
-            line: Some(line.line),
-            invoice_id: line.invoice_id.clone(),
+        let item_of = |line: &'a ExportLine, state: &InvoiceFacts| Item {
+            line: Some(line),
+            invoice_id: line.invoice_id(),
             key: String::new(),
-            payment_id: line.payment_id.clone(),
-            status: line.status.word(),
-            amount: match lines::money(line, state) {
-                Ok(Some(money)) => money.to_string(),
-                Ok(None) | Err(_) => String::new(),
-            },
-            date: line.date.map(|date| date.to_string()).unwrap_or_default(),
+            amount: lines::money(line, state).ok().flatten(),
             outcome: Outcome::Other,
             note: String::new(),
         };
@@ -284,12 +278,13 @@ impl Plan {
                 }
                 continue;
             };
-            for (line, step) in news::steps(&payment.lines, target, now) {
-                let mut item = item_of(line, target.state);
-                item.invoice_id = target.state.invoice_id().to_owned();
+            let state = &target.invoice.state();
+            for (line, step) in news::steps(&payment.lines, target, state, now) {
+                let mut item = item_of(line, state);
+                item.invoice_id = target.invoice.id;
                 item.key = target.key.clone().unwrap_or_default();
                 let (outcome, message, news) = match step {
-                    Step::Send(news, _) | Step::Remember(news) if target.is_early() => {
+                    Step::Send(news, _) | Step::Remember(news) if target.is_early => {
                         let note = "billingd does not know this invoice yet, and keeps the line for \
                                     its first charge_once";
                         (Outcome::WouldKeep, Message::new(note, ""), Some(news))
@@ -313,8 +308,7 @@ impl Plan {
                 };
                 item.explain(outcome, message);
                 if let Some(news) = news {
-                    let of_invoice = all_news.entry(item.invoice_id.clone()).or_default();
-                    of_invoice.push((items.len(), news));
+                    all_news.push((items.len(), Packed::new(&news.into())));
                 }
                 items.push(item);
             }
@@ -330,15 +324,16 @@ impl Plan {
     }
 
     /// Returns a refused line for each invoice that has one.
-    fn refused_lines(&self) -> HashMap<String, u64> {
+    fn refused_lines(&self) -> HashMap<&'a str, u64> {
         let items = self.report.items.iter();
         items
             .filter(|item| item.outcome == Outcome::Refused)
-            .filter_map(|item| Some((item.invoice_id.clone(), item.line?)))
+            .filter_map(|item| Some((item.invoice_id, item.line_number()?)))
             .collect()
     }
 
-    fn add_attempt(&mut self, state: &InvoiceFacts, verdict: Verdict) {
+    fn add_attempt(&mut self, invoice: Invoice<'a>, verdict: Verdict) {
+        let state = &invoice.state();
         let (outcome, note) = match verdict {
             Verdict::Outside(reason) => (Outcome::Outside, reason.to_owned()),
             Verdict::Doubt(reason) => (Outcome::Left, reason),
@@ -360,12 +355,9 @@ impl Plan {
         let key = unknown_attempt(state).map(|attempt| attempt.key.clone());
         self.report.items.push(Item {
             line: None,
-            invoice_id: state.invoice_id().to_owned(),
+            invoice_id: invoice.id,
             key: key.unwrap_or_default(),
-            payment_id: String::new(),
-            status: "",
-            amount: String::new(),
-            date: String::new(),
+            amount: None,
             outcome,
             note,
         });
@@ -374,17 +366,24 @@ impl Plan {
     /// Sends the news of many invoices at a time, and those of one invoice in their order.
     async fn send_news(&mut self, context: &mut Context<'_, '_>) -> Result<(), Problem> {
         let client = &context.cluster.client().await?;
-        let invoices: Vec<_> = std::mem::take(&mut self.news).into_values().collect();
+        let invoice_of = |(place, _): &(usize, _)| self.report.items[*place].invoice_id;
+        // The sort is stable, so it keeps the order within an invoice.
+        self.news.sort_by_key(invoice_of);
+        let invoices: Vec<_> = self
+            .news
+            .chunk_by(|one, next| invoice_of(one) == invoice_of(next))
+            .collect();
         let count = invoices.len() as u64;
         let items = &RefCell::new(&mut self.report.items);
-        let send = |all: Vec<(usize, PaymentNews)>| async move {
+        let send = |all| async move {
+            let all: &[(usize, Packed<ReportPaymentRequest>)] = all;
             let mut answers = Vec::new();
             let mut sent = Ok(());
             for (place, news) in all {
-                match or_rejection(client.report_payment(news).await) {
-                    Ok(answer) => answers.push((place, answer)),
+                match or_rejection(client.report_payment(news.unpack().into()).await) {
+                    Ok(answer) => answers.push((*place, answer)),
                     Err(failure) => {
-                        sent = Err(items.borrow_mut()[place].note_failure(failure));
+                        sent = Err(items.borrow_mut()[*place].note_failure(failure));
                         break;
                     }
                 }
@@ -415,7 +414,7 @@ impl Plan {
         let mut requests = Vec::new();
         for ending in &self.endings {
             let item = &mut self.report.items[ending.item];
-            if let Some(line) = refused.get(&item.invoice_id) {
+            if let Some(line) = refused.get(item.invoice_id) {
                 item.explain(
                     Outcome::Left,
                     Message::new(format!("line {line} is refused"), ""),
@@ -451,7 +450,7 @@ impl Plan {
 
 /// Gives the lines of one invoice the outcomes that the cluster has answered. Each `usize` is a
 /// position in `items`.
-fn note_answers(items: &mut [Item], answers: Vec<(usize, Result<ChargeState, Rejection>)>) {
+fn note_answers(items: &mut [Item<'_>], answers: Vec<(usize, Result<ChargeState, Rejection>)>) {
     let needs_person = answers.last().is_some_and(
         |(_, answer)| matches!(answer, Ok(state) if state.reason() == ChargeReason::NeedsPerson),
     );
@@ -463,7 +462,7 @@ fn note_answers(items: &mut [Item], answers: Vec<(usize, Result<ChargeState, Rej
             Ok(_) if needs_person => {
                 let next = format!(
                     "billingctl invoice explain {}",
-                    id_argument(&item.invoice_id)
+                    id_argument(item.invoice_id)
                 );
                 item.outcome = Outcome::Recorded;
                 item.note = format!("the invoice needs a person: {next}");

@@ -20,6 +20,7 @@ use super::matching::{Inferred, Target, entry_of, lacks_id};
 use super::search::timestamp;
 use crate::{
     invoices::{Dated, ExportLine, MoneyBackCell, Status},
+    output::InvoiceFacts,
     refusal::Message,
     text::{flag, id_argument},
 };
@@ -42,13 +43,15 @@ pub const RECORDED: &str = "recorded before";
 /// The ledger keeps an assumed date that is in the same quarter of an hour as the provider's.
 const QUARTER_HOUR_MS: i64 = 900_000;
 
-/// Returns a step for each line of the payment, in the order in which to send them.
+/// Returns a step for each line of the payment, in the order in which to send them. `state` is that
+/// of the target's invoice.
 pub fn steps<'a>(
     lines: &[&'a ExportLine],
     target: &Target<'_>,
+    state: &InvoiceFacts,
     now: Timestamp,
 ) -> Vec<(&'a ExportLine, Step)> {
-    let planner = Planner::new(lines, target, now);
+    let planner = Planner::new(lines, target, state, now);
     let (statuses, mut backs): (Vec<&ExportLine>, Vec<&ExportLine>) =
         lines.iter().partition(|line| line.status.is_of_payment());
     backs.sort_by_key(|line| {
@@ -75,7 +78,8 @@ pub fn steps<'a>(
     };
     let is_newest = |lines: &[&ExportLine]| newest(lines).iter().any(|new| new.line == status.line);
     let mut returns = backs.clone();
-    returns.retain(|line| line.status == Status::Returned && !planner.is_reversed(&line.return_id));
+    returns
+        .retain(|line| line.status == Status::Returned && !planner.is_reversed(line.return_id()));
     let return_count = returns.len();
     returns.push(status);
     let is_after_return = return_count > 0 && is_newest(&returns);
@@ -126,6 +130,7 @@ struct Planner<'a> {
     id: &'a str,
     lines: &'a [&'a ExportLine],
     target: &'a Target<'a>,
+    state: &'a InvoiceFacts,
     now: Timestamp,
     /// Its newest entry.
     entry: Option<&'a EntryFacts>,
@@ -139,9 +144,13 @@ struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    fn new(lines: &'a [&'a ExportLine], target: &'a Target<'a>, now: Timestamp) -> Planner<'a> {
-        let id = lines[0].payment_id.as_str();
-        let state = target.state;
+    fn new(
+        lines: &'a [&'a ExportLine],
+        target: &'a Target<'a>,
+        state: &'a InvoiceFacts,
+        now: Timestamp,
+    ) -> Planner<'a> {
+        let id = lines[0].payment_id();
         let attempt = attempts(state)
             .iter()
             .find(|attempt| Some(&attempt.key) == target.key.as_ref());
@@ -167,6 +176,7 @@ impl<'a> Planner<'a> {
             id,
             lines,
             target,
+            state,
             now,
             entry: repeat.or(first),
             is_unnamed: first.is_some_and(|entry| entry.id.as_str() != id)
@@ -178,7 +188,7 @@ impl<'a> Planner<'a> {
     }
 
     fn invoice(&self) -> &str {
-        self.target.state.invoice_id()
+        self.state.invoice_id()
     }
 
     /// Whether a bank has taken money of the payment back, or an operator has struck it. A return
@@ -198,15 +208,15 @@ impl<'a> Planner<'a> {
     /// Whether the return or the refund is of this entry, under any of its ids.
     fn takes_from(&self, back: &EntryFacts, entry: &EntryFacts) -> bool {
         let of = back.payment.as_ref().map_or("", |of| of.as_str());
-        self.target.state.joined_to(of).unwrap_or(of) == entry.id.as_str()
+        self.state.joined_to(of).unwrap_or(of) == entry.id.as_str()
     }
 
     /// Whether the newest word on this return or refund is its reversal.
     fn is_reversed(&self, id: &str) -> bool {
         let lines = self.lines.iter().copied();
-        let lines: Vec<_> = lines.filter(|line| line.return_id == id).collect();
+        let lines: Vec<_> = lines.filter(|line| line.return_id() == id).collect();
         let was_reversed = |entry: &EntryFacts| entry.void_reason == VoidReason::Reversed;
-        let was_reversed = self.target.state.entry(id).is_some_and(was_reversed);
+        let was_reversed = self.state.entry(id).is_some_and(was_reversed);
         match newest(&lines).first() {
             Some(line) if line.status == Status::Reversed => true,
             Some(line) => {
@@ -218,7 +228,7 @@ impl<'a> Planner<'a> {
                     .zip(reversed_at)
                     .is_some_and(|(date, at)| date.earliest.as_millisecond() > at);
                 reversed_at.is_some()
-                    && (was_reversed || self.target.state.entry(id).is_none())
+                    && (was_reversed || self.state.entry(id).is_none())
                     && !is_later
             }
             None => was_reversed,
@@ -226,13 +236,13 @@ impl<'a> Planner<'a> {
     }
 
     fn dates_of(&self, id: &str) -> Option<&v1::ReturnDates> {
-        let mut all = self.target.state.own_charge()?.return_dates.iter();
+        let mut all = self.state.own_charge()?.return_dates.iter();
         all.find(|dates| dates.id == id)
     }
 
     /// Whether the id is new, and its attempt has paid under another one.
     fn is_second_id(&self) -> bool {
-        let state = self.target.state;
+        let state = self.state;
         let has_paid = attempts(state)
             .iter()
             .filter(|own| Some(&own.key) == self.target.key.as_ref())
@@ -255,7 +265,7 @@ impl<'a> Planner<'a> {
     }
 
     fn has_attempt_paid(&self) -> bool {
-        let state = self.target.state;
+        let state = self.state;
         attempts(state)
             .iter()
             .filter(|own| Some(&own.key) == self.target.key.as_ref())
@@ -283,7 +293,7 @@ impl<'a> Planner<'a> {
             date.latest
         };
         // The ledger knows a repeat of early news only by an equal date.
-        if !self.target.is_early() {
+        if !self.target.is_early {
             at = at.min(self.now);
         }
         if is_day {
@@ -303,7 +313,7 @@ impl<'a> Planner<'a> {
                 .entry
                 .filter(|entry| !self.is_repeat && !entry.is_void())?;
             let date = line.date.filter(|date| date.earliest <= self.now)?;
-            let mut assumed = self.target.state.own_charge()?.assumed_dates.iter();
+            let mut assumed = self.state.own_charge()?.assumed_dates.iter();
             let assumed = assumed.find(|assumed| assumed.entry_id == entry.id.as_str())?;
             let quarter = |at: Timestamp| at.as_millisecond() / QUARTER_HOUR_MS;
             let quarters = quarter(date.earliest)..=quarter(date.latest);
@@ -340,7 +350,7 @@ impl<'a> Planner<'a> {
     /// lines or the ledger have it. For example, a line says "Paid", and 9.00 under "Amount
     /// Refunded".
     fn missing_money_back(&self) -> Option<Message> {
-        let state = self.target.state;
+        let state = self.state;
         let is_known = |cell: &MoneyBackCell| {
             let money = cell.amount.as_ref().map(|sum| sum.money(state.currency));
             let Some(Ok(money)) = money else {
@@ -350,7 +360,7 @@ impl<'a> Planner<'a> {
             let amount_of = |line: &&ExportLine| minor(line, state).ok().flatten().map(u128::from);
             let standing = lines
                 .clone()
-                .filter(|line| !self.is_reversed(&line.return_id));
+                .filter(|line| !self.is_reversed(line.return_id()));
             let standing: u128 = standing.filter_map(amount_of).sum();
             let backs = self
                 .backs
@@ -392,7 +402,7 @@ impl<'a> Planner<'a> {
             return refusal;
         }
         let target = self.target;
-        let state = target.state;
+        let state = self.state;
         let note = match (&target.key, target.inferred) {
             (Some(key), _) if self.is_second_id() => format!(
                 "{key} has paid under another id, so this counts for nothing until a person has \
@@ -416,7 +426,7 @@ impl<'a> Planner<'a> {
 
     /// Returns an attempt whose payment counts, and lacks the provider's id.
     fn unnamed_attempt(&self) -> Option<&v1::OwnAttempt> {
-        let state = self.target.state;
+        let state = self.state;
         attempts(state)
             .iter()
             .find(|own| own.payment_ids.is_empty() && state.has_payment(&own.key))
@@ -424,7 +434,7 @@ impl<'a> Planner<'a> {
 
     /// `returns`: how many returns of the payment the file has.
     fn success(&self, line: &ExportLine, returns: usize, is_after_return: bool) -> Step {
-        let state = self.target.state;
+        let state = self.state;
         let amount = match minor(line, state) {
             Ok(amount) => amount,
             Err(reason) => return Step::Refuse(Message::new(reason, "")),
@@ -469,7 +479,7 @@ impl<'a> Planner<'a> {
                     self.see_invoice("compare it with the provider"),
                 ));
             }
-            let adds_something = self.is_unnamed || self.target.is_of_open_attempt();
+            let adds_something = self.is_unnamed || self.target.is_of_open_attempt(self.state);
             if self.is_repeat || !(adds_something || self.pending.is_some()) {
                 return self.recorded_success(line, news);
             }
@@ -483,7 +493,7 @@ impl<'a> Planner<'a> {
             amount_minor: amount.map(u64::cast_signed),
             ..Default::default()
         };
-        if let Ok(Some(money)) = money(line, self.target.state) {
+        if let Ok(Some(money)) = money(line, self.state) {
             succeeded.currency = money.currency.to_string();
         }
         let request = v1::ReportPaymentRequest {
@@ -496,7 +506,7 @@ impl<'a> Planner<'a> {
     }
 
     fn pending(&self, is_after_return: bool) -> Step {
-        let is_open = self.target.is_of_open_attempt();
+        let is_open = self.target.is_of_open_attempt(self.state);
         let has_lost = self.is_lost() || (is_after_return && !self.is_repeat);
         if self
             .pending
@@ -513,7 +523,7 @@ impl<'a> Planner<'a> {
         if !has_lost && self.held().is_some() && !is_open {
             return Step::Skip("the ledger has its success".to_owned());
         }
-        let state = self.target.state;
+        let state = self.state;
         let may_have_failed = state.attempts > 0 && !is_open && self.target.inferred.is_none();
         let note = if has_lost {
             "it was returned or struck, so a person is asked whether it runs again"
@@ -590,7 +600,7 @@ impl<'a> Planner<'a> {
             .key
             .as_deref()
             .and_then(|key| IdempotencyKey::parse(key).ok());
-        key.is_some_and(|key| key.number.get() > self.target.state.attempts)
+        key.is_some_and(|key| key.number.get() > self.state.attempts)
     }
 
     /// Whether the invoice has a payment without an id, and this failure came before its attempt or
@@ -604,14 +614,14 @@ impl<'a> Planner<'a> {
             .zip(began_at(attempt))
             .is_some_and(|(date, began)| date.latest < began);
         is_earlier
-            || lost(self.target.state)
+            || lost(self.state)
                 .iter()
                 .any(|lost| lost.payment_id == self.id)
     }
 
     fn reversal(&self, line: &ExportLine) -> Step {
-        let id = line.return_id.as_str();
-        let entry = self.target.state.entry(id);
+        let id = line.return_id();
+        let entry = self.state.entry(id);
         if self.is_unrecorded(id, EntryKind::Unspecified) {
             return Step::Skip(UNRECORDED.to_owned());
         }
@@ -630,7 +640,7 @@ impl<'a> Planner<'a> {
         let is_in_file = self
             .lines
             .iter()
-            .any(|of| of.status.is_money_back() && of.return_id == id);
+            .any(|of| of.status.is_money_back() && of.return_id() == id);
         let note = if entry.is_some() || is_in_file {
             format!("{id} no longer counts, if this is its newest date")
         } else {
@@ -642,19 +652,19 @@ impl<'a> Planner<'a> {
 
     /// Whether the ledger has listed such news for a person, because it could not record it.
     fn is_unrecorded(&self, id: &str, kind: EntryKind) -> bool {
-        let mut all = self.target.state.unrecorded_news().iter();
+        let mut all = self.state.unrecorded_news().iter();
         all.any(|news| news.id == id && news.kind() == kind)
     }
 
     fn money_back(&self, line: &ExportLine) -> Step {
-        let amount = match minor(line, self.target.state) {
+        let amount = match minor(line, self.state) {
             Ok(Some(amount)) => amount,
             Ok(None) => return Step::Refuse(Message::new("amount is missing", "")),
             Err(reason) => return Step::Refuse(Message::new(reason, "")),
         };
         let derived = format!("{}:{}", self.id, line.status.word());
-        let has_id = !line.return_id.is_empty();
-        let id = if has_id { &line.return_id } else { &derived };
+        let has_id = !line.return_id().is_empty();
+        let id = if has_id { line.return_id() } else { &derived };
         let repeat = if self.is_unrecorded(id, kind(line.status)) {
             Some(Step::Skip(UNRECORDED.to_owned()))
         } else if has_id {
@@ -680,12 +690,8 @@ impl<'a> Planner<'a> {
         } else {
             news
         };
-        let is_settled = self.is_reversed(id)
-            || self
-                .target
-                .state
-                .entry(id)
-                .is_some_and(|entry| !entry.struck);
+        let is_settled =
+            self.is_reversed(id) || self.state.entry(id).is_some_and(|entry| !entry.struck);
         self.send(news, if is_settled { "" } else { note })
     }
 
@@ -697,8 +703,8 @@ impl<'a> Planner<'a> {
                 .iter()
                 .filter(|back| back.kind == kind(line.status))
         };
-        if let Some(known) = same_kind().find(|back| back.id.as_str() == line.return_id) {
-            let is_newer = self.dates_of(&line.return_id).is_some_and(|dates| {
+        if let Some(known) = same_kind().find(|back| back.id.as_str() == line.return_id()) {
+            let is_newer = self.dates_of(line.return_id()).is_some_and(|dates| {
                 let contradicts = known.void_reason == VoidReason::Reversed;
                 is_newer(
                     line.date,
@@ -711,14 +717,17 @@ impl<'a> Planner<'a> {
             let is_news = is_newer || verifies || known.amount != amount;
             return (!is_news).then(|| Step::Skip(RECORDED.to_owned()));
         }
-        let in_file =
-            |back: &EntryFacts| self.lines.iter().any(|of| of.return_id == back.id.as_str());
+        let in_file = |back: &EntryFacts| {
+            self.lines
+                .iter()
+                .any(|of| of.return_id() == back.id.as_str())
+        };
         let unsure = same_kind()
             .find(|back| !back.struck && back.id.as_str() == derived && !in_file(back))?;
         let ids = self.lines.iter().filter(|of| of.status == line.status);
         let is_only_one = ids
-            .map(|of| &of.return_id)
-            .all(|id| id.is_empty() || *id == line.return_id);
+            .map(|of| of.return_id())
+            .all(|id| id.is_empty() || id == line.return_id());
         // A payment that was presented again may have been returned again.
         let is_of_newest_try =
             self.pending.is_none() && self.entry.is_some_and(|of| self.takes_from(unsure, of));
@@ -734,10 +743,11 @@ impl<'a> Planner<'a> {
     /// Skips or refuses a return or refund without an id, unless it is the payment's only one. It
     /// must also be whole: a webhook may bring it again under its id, and both parts would count.
     fn repeat_without_id(&self, line: &ExportLine, amount: u64) -> Option<Step> {
-        let state = self.target.state;
+        let state = self.state;
         let others = self.lines.iter().filter(|of| of.status.is_money_back());
         if let Some(other) = others.clone().find(|of| of.line != line.line) {
-            let with_ids = others.filter(|of| of.status == line.status && !of.return_id.is_empty());
+            let with_ids =
+                others.filter(|of| of.status == line.status && !of.return_id().is_empty());
             let amounts = with_ids.filter_map(|of| minor(of, state).ok().flatten());
             return Some(if amounts.fold(0, u64::saturating_add) == amount {
                 Step::Skip("other lines have it with its id".to_owned())
@@ -753,7 +763,7 @@ impl<'a> Planner<'a> {
                 .map_or(u64::MAX, |bill| bill.amount.get());
             let success = self.lines.iter().find(|of| of.status == Status::Succeeded);
             let in_file = success.and_then(|of| minor(of, state).ok().flatten());
-            let total = in_file.filter(|_| self.target.is_early()).unwrap_or(total);
+            let total = in_file.filter(|_| self.target.is_early).unwrap_or(total);
             let paid = self.entry.map_or(total, |entry| entry.amount);
             return (amount < paid).then(|| {
                 Step::Refuse(Message::new(

@@ -7,9 +7,9 @@ use billing_explain::typed::{currencies, folded};
 use billing_types::{Currency, limits::REFERENCE_LENGTH};
 use jiff::{Timestamp, ToSpan, civil::Date, tz::TimeZone};
 
-use super::ledger::{Known, Period, attempts, began_at, pending, unknown_attempt};
+use super::ledger::{Invoice, Known, Period, attempts, began_at, pending, unknown_attempt};
 use super::lines::{has_failed, newest};
-use super::matching::{CUT_CHARS_MIN, Owner, Payment};
+use super::matching::{CUT_CHARS_MIN, Owner, Payment, has_own_entry};
 use super::search::timestamp;
 use crate::{
     failure::Problem,
@@ -76,25 +76,27 @@ pub fn check_payments(name: &str, lacking: &[(String, String)]) -> Result<(), Pr
 /// `refused` has a refused line for each invoice that has one.
 pub fn verdicts<'a>(
     period: Period,
-    known: &'a Known,
+    known: &'a Known<'a>,
     payments: &[Payment<'_>],
-    refused: &HashMap<String, u64>,
-) -> Vec<(&'a InvoiceFacts, Verdict)> {
+    refused: &HashMap<&str, u64>,
+) -> Vec<(Invoice<'a>, Verdict)> {
     let mut suspects = Suspects::new(known, payments);
     let mut answered = HashSet::new();
     for payment in payments {
         match &payment.owner {
             Owner::Own(_) | Owner::Other if has_failed(&payment.lines) => {}
-            Owner::Own(target) if target.is_early() => suspects.add(payment),
-            Owner::Own(target) if target.is_of_open_attempt() => {
-                answered.insert(target.state.invoice_id());
-            }
+            Owner::Own(target) if target.is_early => suspects.add(payment),
             Owner::Own(target) => {
-                let is_of_earlier = target.key.is_some() || target.has_own_entry(payment.id);
+                let state = &target.invoice.state();
+                if target.is_of_open_attempt(state) {
+                    answered.insert(target.invoice.id);
+                    continue;
+                }
+                let is_of_earlier = target.key.is_some() || has_own_entry(state, payment.id);
                 let may_run = newest(&payment.lines)[0].status == Status::Pending
-                    && !target.state.has_payment(payment.id);
+                    && !state.has_payment(payment.id);
                 if !is_of_earlier || may_run {
-                    let invoice = target.state.invoice_id();
+                    let invoice = target.invoice.id;
                     suspects
                         .named
                         .insert(invoice.to_owned(), payment.lines[0].line);
@@ -104,7 +106,8 @@ pub fn verdicts<'a>(
         }
     }
     let mut verdicts = Vec::new();
-    for (invoice, state) in &known.invoices {
+    for invoice in known.with_unknown_attempt() {
+        let state = &invoice.state();
         let Some(attempt) = unknown_attempt(state) else {
             continue;
         };
@@ -112,9 +115,9 @@ pub fn verdicts<'a>(
         let in_flight_until = state
             .own_charge()
             .and_then(|own| timestamp(own.in_flight_until.as_ref()?));
-        let verdict = match (began, refused.get(invoice)) {
+        let verdict = match (began, refused.get(invoice.id)) {
             (_, Some(line)) => Verdict::Doubt(format!("line {line} is refused")),
-            _ if answered.contains(invoice.as_str()) => continue,
+            _ if answered.contains(invoice.id) => continue,
             (None, _) => Verdict::Outside("it may have begun before the period"),
             _ if in_flight_until.is_none_or(|until| until >= period.before) => {
                 Verdict::Outside("its time in flight was not over within the period")
@@ -127,14 +130,14 @@ pub fn verdicts<'a>(
                 None => Verdict::End,
             },
         };
-        verdicts.push((state, verdict));
+        verdicts.push((invoice, verdict));
     }
     verdicts
 }
 
 /// The lines that may be the payment of an unknown attempt, although they are not matched with it.
 struct Suspects<'a> {
-    known: &'a Known,
+    known: &'a Known<'a>,
     /// The invoice for each text that names an invoice with an unknown attempt, in lower case.
     names: BTreeMap<String, Vec<&'a str>>,
     /// The file has own payments, and each has its key or reference. Those columns could otherwise
@@ -152,28 +155,32 @@ struct Suspects<'a> {
 }
 
 impl<'a> Suspects<'a> {
-    fn new(known: &'a Known, payments: &[Payment<'_>]) -> Suspects<'a> {
+    fn new(known: &'a Known<'a>, payments: &[Payment<'_>]) -> Suspects<'a> {
         let mut names: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         let mut nameless = HashMap::new();
-        for (invoice, state) in &known.invoices {
-            if unknown_attempt(state).is_none() {
-                continue;
-            }
+        for invoice in known.with_unknown_attempt() {
+            let state = &invoice.state();
             let of_attempts = attempts(state)
                 .iter()
-                .flat_map(|own| [&own.key, &own.reference]);
-            for name in of_attempts.chain([invoice]) {
-                names.entry(name.to_lowercase()).or_default().push(invoice);
+                .flat_map(|own| [own.key.as_str(), &own.reference]);
+            for name in of_attempts.chain([invoice.id]) {
+                names
+                    .entry(name.to_lowercase())
+                    .or_default()
+                    .push(invoice.id);
             }
-            names.entry(loose_id(invoice)).or_default().push(invoice);
+            names
+                .entry(loose_id(invoice.id))
+                .or_default()
+                .push(invoice.id);
             nameless.extend(state.currency.map(|currency| (currency, HashMap::new())));
         }
         let own = payments.iter().filter_map(|payment| match &payment.owner {
-            Owner::Own(target) if !target.is_early() => Some((payment, target)),
+            Owner::Own(target) if !target.is_early => Some((payment, target)),
             Owner::Own(_) | Owner::Other | Owner::Refused(_) => None,
         });
         let own: Vec<_> = own.collect();
-        let has_id = |line: &&ExportLine| !line.invoice_id.is_empty();
+        let has_id = |line: &&ExportLine| !line.invoice_id().is_empty();
         Suspects {
             known,
             names,
@@ -192,13 +199,12 @@ impl<'a> Suspects<'a> {
     fn add(&mut self, payment: &Payment<'_>) {
         let holders = self.known.holders.get(payment.id);
         for holder in holders.into_iter().flatten() {
-            self.named.insert(holder.clone(), payment.lines[0].line);
+            self.named.insert(holder.to_string(), payment.lines[0].line);
         }
         for line in &payment.lines {
             self.add_mentions(line);
-            let names_other_sale = (self.are_attempt_names_proven
-                && !line.attempt_names.is_empty())
-                || (self.are_invoice_ids_proven && !line.invoice_id.is_empty());
+            let names_other_sale = (self.are_attempt_names_proven && line.has_attempt_name())
+                || (self.are_invoice_ids_proven && !line.invoice_id().is_empty());
             if holders.is_none() && !names_other_sale {
                 self.add_nameless(line);
             }
@@ -208,7 +214,7 @@ impl<'a> Suspects<'a> {
     /// Notes the invoices whose id, key or reference stands in any cell, also cut or within a text.
     fn add_mentions(&mut self, line: &ExportLine) {
         let mut found = Vec::new();
-        for cell in line.cells.iter().chain([&line.invoice_id]) {
+        for cell in line.cells().chain([line.invoice_id()]) {
             let cell = cell.to_lowercase();
             let words = cell
                 .split([' ', ',', ';', '=', ':', '"'])
@@ -221,11 +227,11 @@ impl<'a> Suspects<'a> {
                 found.extend(self.names.get(word).into_iter().flatten());
             }
         }
-        for id in line.attempt_names.iter().chain([&line.invoice_id]) {
+        for id in line.attempt_names().chain([line.invoice_id()]) {
             let invoices = self.names.get(&loose_id(id)).filter(|_| !id.is_empty());
             found.extend(invoices.into_iter().flatten());
         }
-        for start in line.attempt_names.iter().map(|name| name.to_lowercase()) {
+        for start in line.attempt_names().map(str::to_lowercase) {
             if start.len() >= CUT_CHARS_MIN && self.starts.insert(start.clone()) {
                 let longer = self.names.range(start.clone()..);
                 let longer = longer.take_while(|(name, _)| name.starts_with(&start));
@@ -239,7 +245,7 @@ impl<'a> Suspects<'a> {
     }
 
     fn add_nameless(&mut self, line: &ExportLine) {
-        let named = currencies(&line.currency);
+        let named = currencies(line.currency());
         let day = line.date.map_or(Date::MAX, |date| date.day);
         for (currency, by_amount) in &mut self.nameless {
             if !named.is_empty() && !named.contains(currency) {

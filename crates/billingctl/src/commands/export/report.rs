@@ -3,12 +3,13 @@
 use std::io;
 
 use billing_client::Failure;
+use billing_types::Money;
 
 use crate::{
     args::Format,
     commands::lines::broken_json,
     failure::{Problem, one_line},
-    invoices::Broken,
+    invoices::{Broken, ExportLine},
     output::{Json, Printer, Row, json::object},
     refusal::Message,
 };
@@ -57,22 +58,35 @@ impl Outcome {
 }
 
 /// A line of the export, or an unknown attempt for which it has no payment.
-pub struct Item {
+pub struct Item<'a> {
     /// None: it is an attempt.
-    pub line: Option<u64>,
-    pub invoice_id: String,
+    pub line: Option<&'a ExportLine>,
+    pub invoice_id: &'a str,
     pub key: String,
-    pub payment_id: String,
-    pub status: &'static str,
-    /// The line's amount as billingctl has read it, such as `49.00 EUR`. May be empty.
-    pub amount: String,
-    /// The line's day, or its time in UTC. May be empty.
-    pub date: String,
+    /// The line's amount as billingctl has read it.
+    pub amount: Option<Money>,
     pub outcome: Outcome,
     pub note: String,
 }
 
-impl Item {
+impl Item<'_> {
+    pub fn line_number(&self) -> Option<u64> {
+        self.line.map(|line| line.line)
+    }
+
+    fn payment_id(&self) -> &str {
+        self.line.map_or("", ExportLine::payment_id)
+    }
+
+    fn status(&self) -> &'static str {
+        self.line.map_or("", |line| line.status.word())
+    }
+
+    /// The line's day, or its time in UTC. May be empty.
+    fn date(&self) -> String {
+        text_or_empty(self.line.and_then(|line| line.date))
+    }
+
     /// Gives the item an outcome, with the reason and the next step as its note.
     pub fn explain(&mut self, outcome: Outcome, message: Message) {
         self.outcome = outcome;
@@ -101,7 +115,11 @@ impl Item {
     }
 }
 
-impl Row for &Item {
+fn text_or_empty(value: Option<impl ToString>) -> String {
+    value.map(|value| value.to_string()).unwrap_or_default()
+}
+
+impl Row for &Item<'_> {
     const HEADERS: &'static [&'static str] = &[
         "LINE", "INVOICE", "PAYMENT", "STATUS", "AMOUNT", "DATE", "RESULT", "NOTE",
     ];
@@ -118,53 +136,53 @@ impl Row for &Item {
     ];
     fn cells(&self) -> Vec<String> {
         vec![
-            self.line.map(|line| line.to_string()).unwrap_or_default(),
-            self.invoice_id.clone(),
-            self.payment_id.clone(),
-            self.status.to_owned(),
-            self.amount.clone(),
-            self.date.clone(),
+            text_or_empty(self.line_number()),
+            self.invoice_id.to_owned(),
+            self.payment_id().to_owned(),
+            self.status().to_owned(),
+            text_or_empty(self.amount),
+            self.date(),
             self.outcome.word().to_owned(),
             self.note.clone(),
         ]
     }
     fn csv_cells(&self) -> Vec<String> {
         vec![
-            self.line.map(|line| line.to_string()).unwrap_or_default(),
-            self.invoice_id.clone(),
-            self.payment_id.clone(),
-            self.status.to_owned(),
+            text_or_empty(self.line_number()),
+            self.invoice_id.to_owned(),
+            self.payment_id().to_owned(),
+            self.status().to_owned(),
             self.outcome.word().to_owned(),
             self.note.clone(),
             self.key.clone(),
-            self.amount.clone(),
-            self.date.clone(),
+            text_or_empty(self.amount),
+            self.date(),
         ]
     }
     fn name(&self) -> String {
-        self.invoice_id.clone()
+        self.invoice_id.to_owned()
     }
     fn json(self) -> Json {
         object! {
-            line: self.line,
-            invoice_id: self.invoice_id.as_str(),
-            payment_id: self.payment_id.as_str(),
-            status: self.status,
+            line: self.line_number(),
+            invoice_id: self.invoice_id,
+            payment_id: self.payment_id(),
+            status: self.status(),
             result: self.outcome.word(),
             note: self.note.as_str(),
             key: self.key.as_str(),
-            amount: self.amount.as_str(),
-            date: self.date.as_str(),
+            amount: text_or_empty(self.amount),
+            date: self.date(),
         }
     }
 }
 
-pub struct Report {
-    pub items: Vec<Item>,
+pub struct Report<'a> {
+    pub items: Vec<Item<'a>>,
     pub broken: Vec<Broken>,
 }
 
-impl Report {
+impl Report<'_> {
     /// Gives an outcome to each item that the command has not sent, because an error has ended it.
     pub fn note_unsent(&mut self) {
         for item in &mut self.items {
@@ -194,7 +212,7 @@ impl Report {
         is_preview: bool,
     ) -> io::Result<()> {
         let mut rows: Vec<_> = self.items.iter().collect();
-        rows.sort_by_key(|item| item.line.unwrap_or(u64::MAX));
+        rows.sort_by_key(|item| item.line_number().unwrap_or(u64::MAX));
         let mut others = 0;
         let mut early = 0;
         rows.retain(|item| match (format, item.outcome) {
