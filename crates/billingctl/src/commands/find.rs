@@ -12,10 +12,10 @@ use futures::{Stream, StreamExt, TryStreamExt, stream};
 use jiff::civil::Date;
 
 use super::{
-    context::{Context, PAGE_ROWS, list_request, page_size},
+    context::{Context, list_request, page_size},
     export::search::invoices_of,
     list::with_payment_dates,
-    payment_dates::PaymentDates,
+    payment_dates::{Length, PaymentDates},
 };
 use crate::{
     args::{Find, Format},
@@ -50,8 +50,12 @@ pub async fn run(mut context: Context<'_, '_>, find: Find) -> Result<Exit, Probl
             .boxed_local()
     };
     let needs_paid_at = !matches!(context.options.output, Format::Table | Format::Name);
-    let dates = PaymentDates::new(client.clone(), false, needs_paid_at);
-    let rows = with_payment_dates(rows, PAGE_ROWS, Some(dates));
+    let length = Length {
+        limit,
+        is_narrow: true,
+    };
+    let dates = PaymentDates::new(client.clone(), false, needs_paid_at, length);
+    let rows = with_payment_dates(rows, dates);
     context
         .list("invoices", "no invoice matches.", limit, rows)
         .await

@@ -13,7 +13,7 @@ use prost_types::Timestamp;
 
 use super::{
     context::{Context, PAGE_ROWS, page_size},
-    payment_dates::PaymentDates,
+    payment_dates::{Length, PaymentDates},
 };
 use crate::{
     args::{Filter, Format, List},
@@ -59,18 +59,32 @@ pub async fn run(mut context: Context<'_, '_>, list: List) -> Result<Exit, Probl
     let reads_log = drops_rows || !(no_payment_dates || format == Format::Name);
     let needs_paid_at = paid.is_bounded() || !matches!(format, Format::Table | Format::Name);
     let client = context.cluster.client().await?;
-    let dates = reads_log.then(|| PaymentDates::new(client.clone(), read.stale, needs_paid_at));
+    let length = Length {
+        limit,
+        is_narrow: needs_person.is_some()
+            || filter.customer.as_ref().is_some_and(|id| !id.is_empty()),
+    };
+    let dates = PaymentDates::new(client.clone(), read.stale, needs_paid_at, length);
     let drops_rows = drops_rows || payment.awaiting || payment.gaps;
-    let batch_rows = page_size(if drops_rows { 0 } else { limit });
+    let page_rows = page_size(if drops_rows { 0 } else { limit });
     let found = match needs_person {
-        None => matching(&client, &filter, &now, batch_rows, read.stale)?.left_stream(),
+        None => matching(&client, &filter, &now, page_rows, read.stale)?.left_stream(),
         Some(reason) => needing_person(&client, reason, &filter, &now, read.stale)?.right_stream(),
     };
     let rows = found
         .try_filter(|state| ready(!payment.awaiting || state.awaits_debt()))
         .try_filter(|state| ready(!payment.gaps || state.sums().gap > 0))
-        .map_ok(|state| InvoiceRow::new(state, clock.wall_ms()));
-    let rows = with_payment_dates(rows, batch_rows, dates).try_filter(|row| {
+        .map_ok(|state| InvoiceRow::new(state, clock.wall_ms()))
+        // A payment that has a date of its own needs none from the audit log to be dropped.
+        .try_filter(|row| {
+            ready(row.payment_date().is_none() || made.contains(payment_time(row, &now)))
+        });
+    let rows = if reads_log {
+        with_payment_dates(rows, dates).left_stream()
+    } else {
+        rows.right_stream()
+    };
+    let rows = rows.try_filter(|row| {
         ready(paid.contains(row.paid_at) && made.contains(payment_time(row, &now)))
     });
     let exit = context
@@ -90,27 +104,25 @@ pub async fn run(mut context: Context<'_, '_>, list: List) -> Result<Exit, Probl
     Ok(exit)
 }
 
-/// Lets `dates` say when the invoices became PAID, for up to `batch_rows` rows at a time.
+/// Lets `dates` say when the invoices became PAID, for a batch of rows at a time.
 pub fn with_payment_dates(
     rows: impl Stream<Item = Result<InvoiceRow, Problem>>,
-    batch_rows: u32,
-    dates: Option<PaymentDates>,
+    dates: PaymentDates,
 ) -> impl Stream<Item = Result<InvoiceRow, Problem>> {
-    let batches = rows
-        .try_ready_chunks(batch_rows as usize)
-        .map_err(|error| error.1);
     let dated = stream::try_unfold(
-        (Box::pin(batches), dates),
-        |(mut batches, mut dates)| async {
-            let Some(mut rows) = batches.try_next().await? else {
+        (Box::pin(rows.fuse()), dates, 0),
+        |(mut rows, mut dates, dated)| async move {
+            let mut batches = rows
+                .as_mut()
+                .try_ready_chunks(dates.length.next_batch(dated));
+            let Some(mut batch) = batches.try_next().await.map_err(|error| error.1)? else {
                 return Ok::<_, Problem>(None);
             };
-            if let Some(dates) = &mut dates {
-                dates.fill(&mut rows).await?;
-            }
+            dates.fill(&mut batch).await?;
+            let dated = dated + batch.len() as u64;
             Ok(Some((
-                stream::iter(rows).map(Ok::<_, Problem>),
-                (batches, dates),
+                stream::iter(batch).map(Ok::<_, Problem>),
+                (rows, dates, dated),
             )))
         },
     );

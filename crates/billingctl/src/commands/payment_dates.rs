@@ -1,7 +1,9 @@
 //! Finds out when invoices became PAID. Only the audit log has that time.
 //!
-//! A short list reads the history of each invoice. Each history is a search through the log, so a
-//! long list reads the log once instead, into a temporary file.
+//! A list reads the history of each invoice, or else the whole log once, into a temporary file. It
+//! reads the log only if that is less work, so a long log does not slow a short list down.
+
+use std::pin::pin;
 
 use billing_client::{Client, Failure, Rejection};
 use billing_proto::v1::{AuditRecord, InvoiceStatus};
@@ -10,32 +12,66 @@ use futures::{StreamExt, TryStreamExt, stream};
 use prost_types::Timestamp;
 use rusqlite::{Connection, OptionalExtension};
 
+use super::context::PAGE_ROWS;
 use crate::{
     failure::Problem,
     output::{InvoiceRow, Row},
 };
 
-/// A list with more paid invoices reads the whole audit log.
-const HISTORIES_MAX: usize = 500;
+/// A list reads this many histories before it asks how long it will be.
+const HISTORIES_UNASKED_MAX: u64 = 500;
+/// A list with at most this many paid invoices never reads the whole log: a page, and the row that
+/// shows whether there are more.
+const SHORT_LIST_ROWS_MAX: u64 = PAGE_ROWS as u64 + 1;
+/// One history costs about as much as this many records of the log, because the node decodes a
+/// whole chunk of records for it.
+const RECORDS_PER_HISTORY: u64 = 100;
+/// A list that has dated this many times its limit drops most rows by their date. It will probably
+/// read all invoices.
+const LIMITS_DATED_MAX: u64 = 4;
 const HISTORIES_AT_ONCE: usize = 4;
 /// The history of a paid invoice usually ends with `paid` and the end of its lease.
 const NEWEST_RECORDS: u32 = 2;
+
+/// What is known in advance about the number of a list's rows.
+#[derive(Clone, Copy)]
+pub struct Length {
+    /// The rows that the list prints at most. 0: all.
+    pub limit: u64,
+    /// The node selects the invoices, for example by their customer, so they are probably few.
+    pub is_narrow: bool,
+}
+
+impl Length {
+    /// Returns how many rows to date next, after `dated` rows: first those that the limit needs,
+    /// and then as many again as so far.
+    pub fn next_batch(self, dated: u64) -> usize {
+        let rows = match self.limit {
+            0 => u64::MAX,
+            limit if dated <= limit => (limit - dated).saturating_add(1),
+            _ => dated,
+        };
+        rows.min(PAGE_ROWS.into()) as usize
+    }
+}
 
 pub struct PaymentDates {
     client: Client,
     stale_ok: bool,
     /// False: only for payments without a date, which an earlier release recorded.
     for_all: bool,
-    paid_rows: usize,
+    pub length: Length,
+    paid_rows: u64,
     index: Option<PaymentIndex>,
 }
 
 impl PaymentDates {
-    pub fn new(client: Client, stale_ok: bool, for_all: bool) -> PaymentDates {
+    pub fn new(client: Client, stale_ok: bool, for_all: bool, length: Length) -> PaymentDates {
         PaymentDates {
             client,
             stale_ok,
             for_all,
+            length,
             paid_rows: 0,
             index: None,
         }
@@ -49,9 +85,9 @@ impl PaymentDates {
             .filter(|row| row.state.api_status() == InvoiceStatus::Paid)
             .filter(|row| self.for_all || row.payment_date().is_none())
             .collect();
-        self.paid_rows += paid.len();
+        self.paid_rows += paid.len() as u64;
         // Reading the audit log needs a leader, and a stale list must work without one.
-        if paid.is_empty() || self.paid_rows <= HISTORIES_MAX || self.stale_ok {
+        if paid.is_empty() || self.stale_ok || !self.is_log_cheaper().await? {
             return stream::iter(paid)
                 .map(|row| self.read_history(row))
                 .buffer_unordered(HISTORIES_AT_ONCE)
@@ -67,6 +103,40 @@ impl PaymentDates {
             row.paid_at = index.get(&row.name()).map_err(file_failed)?;
         }
         Ok(())
+    }
+
+    /// Whether the whole log is less work than the histories of the list's paid invoices.
+    async fn is_log_cheaper(&self) -> Result<bool, Problem> {
+        if self.index.is_some() {
+            return Ok(true);
+        }
+        if self.paid_rows <= HISTORIES_UNASKED_MAX {
+            return Ok(false);
+        }
+        let rows = self.paid_rows_expected().await?.max(self.paid_rows);
+        if rows <= SHORT_LIST_ROWS_MAX {
+            return Ok(false);
+        }
+        let records = rows.saturating_mul(RECORDS_PER_HISTORY);
+        let mut beyond = pin!(self.client.read_audit_log(records, 1));
+        Ok(beyond.try_next().await?.is_none())
+    }
+
+    async fn paid_rows_expected(&self) -> Result<u64, Problem> {
+        let Length { limit, is_narrow } = self.length;
+        if is_narrow {
+            return Ok(self.paid_rows);
+        }
+        let counts = self.client.status().await?.invoices;
+        let in_ledger = counts
+            .iter()
+            .find(|count| count.status() == InvoiceStatus::Paid)
+            .map_or(0, |paid| paid.count);
+        if self.paid_rows <= limit.saturating_mul(LIMITS_DATED_MAX) {
+            Ok(in_ledger.min(limit))
+        } else {
+            Ok(in_ledger)
+        }
     }
 
     async fn read_history(&self, row: &mut InvoiceRow) -> Result<(), Problem> {
