@@ -55,6 +55,8 @@ pub struct Change {
     status: Option<InvoiceStatus>,
     /// Its application charges it, and no worker does.
     has_own_charges: bool,
+    /// False: its journal is too short for an action and its undo.
+    may_have_undo: bool,
     outcome: ChangeOutcome,
 }
 
@@ -122,6 +124,7 @@ impl Change {
             transfer_date: None,
             status: None,
             has_own_charges: false,
+            may_have_undo: false,
             outcome: ChangeOutcome::Refused(reason),
         }
     }

@@ -1,10 +1,12 @@
 //! Finds the invoices of a bulk change, and predicts from their state what happens to each. Changes
 //! nothing. The cluster checks each change again when it is made.
 
+use billing_client::Client;
 use billing_explain::decline::retry_repeats_decline;
 use billing_explain::slips::{NewMoney, Slip, same_transfer, slips};
+use billing_proto::balance::BALANCES_MAX;
 use billing_proto::v1::{self, InvoiceStatus};
-use billing_types::{ActionKind, AuditEvent, AuditRecord, CHAIN_START};
+use billing_types::{ActionKind, AuditEvent, AuditRecord, CHAIN_START, InvoiceId, Rejection};
 use futures::TryStreamExt;
 use jiff::tz::TimeZone;
 
@@ -23,28 +25,46 @@ use crate::{
 
 /// Reads each invoice, and plans one change for each id, in the same order. The change of an
 /// unknown id is refused.
-pub async fn by_id<'a>(
+pub async fn by_id(
     context: &mut Context<'_, '_>,
-    wanted: Vec<(String, Action<'a>)>,
+    wanted: Vec<(String, Action<'_>)>,
 ) -> Result<Vec<Change>, Problem> {
     let client = &context.cluster.client().await?;
-    let read = |(invoice_id, action): (String, Action<'a>)| async move {
-        Ok(
-            match or_rejection(client.get_balance(&invoice_id, false).await)? {
-                Ok(state) => named_change(action, state.into()),
-                Err(rejection) => Change::refused(invoice_id, explained(&rejection).what),
-            },
-        )
-    };
     let mut progress = context.progress(Some(wanted.len() as u64));
-    let mut changes = Vec::new();
-    let ended = call_each(wanted, read, |change| {
-        changes.push(change);
-        progress.update(changes.len() as u64, &format!("{} read", changes.len()));
-    })
-    .await;
+    let mut changes = Vec::with_capacity(wanted.len());
+    let read = async {
+        for part in wanted.chunks(BALANCES_MAX) {
+            changes.extend(named_changes(client, part).await?);
+            progress.update(changes.len() as u64, &format!("{} read", changes.len()));
+        }
+        Ok(())
+    };
+    let ended = read.await;
     progress.finish();
     ended.map(|()| changes)
+}
+
+/// Reads the invoices in one call.
+async fn named_changes(
+    client: &Client,
+    wanted: &[(String, Action<'_>)],
+) -> Result<Vec<Change>, Problem> {
+    let ids = wanted.iter().map(|(id, _)| id.as_str());
+    let ids: Vec<_> = ids.filter(|id| InvoiceId::new(id).is_ok()).collect();
+    let mut states = or_rejection(client.get_balances(&ids, false).await)?.map(Vec::into_iter);
+    let mut next_state = |id: &str| {
+        let invoice = InvoiceId::new(id)?;
+        let states = states.as_mut().map_err(|rejection| rejection.clone())?;
+        states
+            .next()
+            .flatten()
+            .ok_or(Rejection::NotFound { invoice })
+    };
+    let change = |(id, action): &(String, Action<'_>)| match next_state(id) {
+        Ok(state) => named_change(*action, state.into()),
+        Err(rejection) => Change::refused(id.clone(), explained(&rejection).what),
+    };
+    Ok(wanted.iter().map(change).collect())
 }
 
 /// Plans one change for each matching invoice. Without `--status`, skips those whose status does
@@ -94,7 +114,8 @@ pub async fn by_filter(
 }
 
 /// Refuses each planned cancellation of an invoice on which an operator has undone a cancellation,
-/// because an old file or a job may only be repeating that mistake.
+/// because an old file or a job may only be repeating that mistake. A history costs the node far
+/// more than an invoice, so this reads only those that can have an undo.
 pub async fn refuse_undone_cancellations(
     context: &mut Context<'_, '_>,
     changes: &mut [Change],
@@ -103,7 +124,7 @@ pub async fn refuse_undone_cancellations(
     let planned = changes
         .iter()
         .enumerate()
-        .filter(|(_, change)| change.outcome == ChangeOutcome::Planned)
+        .filter(|(_, change)| change.outcome == ChangeOutcome::Planned && change.may_have_undo)
         .map(|(index, change)| (index, change.invoice.invoice_id.clone()))
         .collect();
     let read = |(index, invoice_id): (usize, String)| async move {
@@ -118,6 +139,13 @@ pub async fn refuse_undone_cancellations(
         }
     })
     .await
+}
+
+/// An action and its undo are two facts of the journal. Its version counts at least the facts and
+/// the statements of the debt.
+fn may_have_undo(state: &InvoiceFacts) -> bool {
+    let journal = state.journal.as_ref();
+    journal.is_none_or(|journal| journal.version.saturating_sub(state.revision) >= 2)
 }
 
 fn undoes_cancellation(record: &v1::AuditRecord) -> bool {
@@ -204,6 +232,7 @@ fn with_outcome(outcome: ChangeOutcome, state: InvoiceFacts) -> Change {
         is_in_question: state.to_collect().is_none(),
         status: Some(state.api_status()),
         has_own_charges: state.has_own_charges(),
+        may_have_undo: may_have_undo(&state),
         invoice: state
             .into_message()
             .invoice
