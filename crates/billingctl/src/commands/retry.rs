@@ -7,10 +7,11 @@ use billing_client::{Client, Failure, Rejection};
 use billing_explain::balance::DEFAULT_METHOD;
 use billing_explain::decline::retry_repeats_decline;
 use billing_explain::facts::InvoiceFacts;
+use billing_proto::balance::BALANCES_MAX;
 use billing_proto::v1::InvoiceStatus;
 use billing_sheets::Totals;
 use billing_types::InvoiceId;
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt, stream};
 
 use super::context::{Context, call_each, list_request};
 use crate::{
@@ -199,16 +200,19 @@ async fn say_methods(
     invoice_ids: &[String],
     default_method: bool,
 ) {
-    let Ok(states) = client.get_balances(&valid_ids(invoice_ids), false).await else {
-        context.say("the payment methods could not be read");
-        return;
-    };
-    let states = states.into_iter().flatten();
+    let ids = valid_ids(invoice_ids);
+    let parts = stream::iter(ids.chunks(BALANCES_MAX)).then(|ids| client.get_balances(ids, false));
+    let found = parts.map_ok(|part| stream::iter(part.into_iter().flatten()).map(Ok::<_, Failure>));
+    let mut states = Box::pin(found.try_flatten().map_ok(InvoiceFacts::from));
     let mut by_method = BTreeMap::<_, Vec<_>>::new();
-    for state in states
-        .map(InvoiceFacts::from)
-        .filter(|state| state.open_minor() > 0)
-    {
+    while let Some(state) = states.next().await {
+        let Ok(state) = state else {
+            context.say("the payment methods could not be read");
+            return;
+        };
+        if state.open_minor() <= 0 {
+            continue;
+        }
         if state.awaits_total() {
             context.say(&format!(
                 "note: invoice {} is not charged until the question about its total is answered: \

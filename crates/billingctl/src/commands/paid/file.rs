@@ -307,7 +307,7 @@ async fn dry_run(
 ) -> Result<Exit, Problem> {
     let mut changes: Vec<_> = if payments.iter().any(Transfer::has_amount) {
         let change = |payment: &Transfer| {
-            let state = invoices.get(&payment.invoice_id)?.clone();
+            let state = invoices.get(&payment.invoice_id)?;
             let minor = payment.new_money.map(|(minor, _)| minor);
             Some(bulk::plan::transfer(state, minor).paid_on(payment.day))
         };

@@ -8,7 +8,8 @@ use billing_explain::entry::{TypedEntry, check_against_balance, typed_date};
 use billing_explain::facts::EntryFacts;
 use billing_explain::slips::{NewMoney, same_money, slips};
 use billing_explain::typed::TimeArg;
-use billing_proto::v1::{EntryKind, RecordAction, RecordEntryRequest};
+use billing_proto::balance::BALANCES_MAX;
+use billing_proto::v1::{EntryKind, InvoiceBalance, RecordAction, RecordEntryRequest};
 use billing_sheets::Totals;
 use billing_types::Currency;
 use jiff::{ZonedDateTime, civil::Date};
@@ -23,6 +24,7 @@ use crate::{
     failure::Problem,
     invoices::Payment,
     output::InvoiceFacts,
+    packed::Packed,
     refusal::Message,
     text::{flag, id_argument, quoted},
 };
@@ -67,27 +69,23 @@ pub fn total(transfers: &[Transfer]) -> Totals {
     total
 }
 
-/// The references of a file's lines, by invoice.
-pub struct References(BTreeMap<String, BTreeSet<String>>);
+/// The invoice and the reference of each line of a file.
+pub struct References(BTreeSet<(String, String)>);
 
 impl References {
     pub fn of(lines: &[Payment]) -> References {
-        let mut by_invoice = BTreeMap::<_, BTreeSet<_>>::new();
-        for line in lines {
-            let references = by_invoice.entry(line.invoice_id.clone()).or_default();
-            references.insert(line.reference.clone());
-        }
-        References(by_invoice)
+        let pair = |line: &Payment| (line.invoice_id.clone(), line.reference.clone());
+        References(lines.iter().map(pair).collect())
     }
 
     fn has(&self, invoice_id: &str, entry: &EntryFacts) -> bool {
-        let references = self.0.get(invoice_id);
-        references.is_some_and(|references| references.contains(entry.id.as_str()))
+        self.0
+            .contains(&(invoice_id.to_owned(), entry.id.to_string()))
     }
 }
 
 /// The invoices that a file names, by id. None: they were not read.
-pub struct Invoices(Option<BTreeMap<String, InvoiceFacts>>);
+pub struct Invoices(Option<BTreeMap<String, Packed<InvoiceBalance>>>);
 
 impl Invoices {
     /// Lines without amounts need their invoices only for the sum that is shown. So only a file
@@ -97,13 +95,18 @@ impl Invoices {
             return Ok(Invoices(None));
         }
         let ids: Vec<_> = lines.iter().map(|line| line.invoice_id.as_str()).collect();
-        let read = async { Ok(cluster.client().await?.get_balances(&ids, false).await?) };
-        match read.await {
-            Ok(states) => {
-                let states = states.into_iter().flatten().map(InvoiceFacts::from);
-                let by_id = states.map(|state| (state.invoice_id().to_owned(), state));
-                Ok(Invoices(Some(by_id.collect())))
+        let read = async {
+            let client = cluster.client().await?;
+            let mut by_id = BTreeMap::new();
+            for ids in ids.chunks(BALANCES_MAX) {
+                for (id, found) in ids.iter().zip(client.get_balances(ids, false).await?) {
+                    by_id.extend(found.map(|found| ((*id).to_owned(), Packed::new(&found))));
+                }
             }
+            Ok(by_id)
+        };
+        match read.await {
+            Ok(by_id) => Ok(Invoices(Some(by_id))),
             Err(problem) if lines.iter().any(|line| line.amount.is_some()) => Err(problem),
             Err(_) => Ok(Invoices(None)),
         }
@@ -113,8 +116,8 @@ impl Invoices {
         self.0.is_some()
     }
 
-    pub fn get(&self, id: &str) -> Option<&InvoiceFacts> {
-        self.0.as_ref()?.get(id)
+    pub fn get(&self, id: &str) -> Option<InvoiceFacts> {
+        Some(self.0.as_ref()?.get(id)?.unpack().into())
     }
 
     /// Returns the line's request. `in_file` are the references of its file, and `now` has the time
@@ -127,6 +130,7 @@ impl Invoices {
         other_reference: bool,
     ) -> Result<Transfer, RefusedLine> {
         let state = self.get(&line.invoice_id);
+        let state = state.as_ref();
         let refused = |message: Message| RefusedLine {
             line: line.line,
             invoice_id: line.invoice_id.clone(),
