@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use billing_env::{BootTime, BoxFuture, Clock, Env, MonoTime, RandomSource};
+use billing_env::{BootTime, BoxFuture, Clock, Env, MonoTime, Net, RandomSource};
 use billingctl::{Exit, Streams, TimeZone, run};
 use tokio::time::Instant;
 
@@ -56,9 +56,14 @@ impl Write for ClosedPipe {
 
 /// Runs `billingctl`, whose waits take no real time. `line` has only the arguments.
 pub fn run_billingctl(script: &Script, terminal: &Terminal, line: &[&str]) -> CliResult {
+    run_on(script.server(), terminal, line)
+}
+
+/// As [`run_billingctl`], with the nodes of this network.
+pub fn run_on(net: impl Net, terminal: &Terminal, line: &[&str]) -> CliResult {
     let env = Env {
         clock: Arc::new(TestClock::default()),
-        net: Arc::new(script.server()),
+        net: Arc::new(net),
         random: Arc::new(CountingRandom(AtomicU8::new(0))),
         ..Env::real()
     };

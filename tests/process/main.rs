@@ -3,6 +3,7 @@
 
 mod charge;
 mod cluster;
+mod counting_proxy;
 mod lease;
 mod office;
 mod operator;

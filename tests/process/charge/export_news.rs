@@ -13,11 +13,10 @@ use billing_testkit::harness::steps::{
 };
 use billing_testkit::harness::{Cluster, run};
 use jiff::Timestamp;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
+use tokio::net::TcpListener;
 
 use super::export_shop::{Fate, LOAD, Shop, bill, open_shop, today};
+use crate::counting_proxy::count_answers;
 
 const SHELL_PAGE: &str = include_str!("../../../docs/reference/shell.md");
 
@@ -455,25 +454,6 @@ async fn the_manual_s_script_converts_a_balance_report() -> Result<()> {
     }
     assert_eq!(shop.listed().await?, ["back", "stuck"]);
     shop.cluster.stop().await
-}
-
-/// Passes each connection on to `node`, and counts the bytes that the node sends.
-async fn count_answers(listener: TcpListener, node: String, bytes: Arc<AtomicU64>) -> Result<()> {
-    let mut tasks = JoinSet::new();
-    loop {
-        let (mut from_client, mut to_client) = listener.accept().await?.0.into_split();
-        let (mut from_node, mut to_node) = TcpStream::connect(&node).await?.into_split();
-        tasks.spawn(async move { tokio::io::copy(&mut from_client, &mut to_node).await });
-        let bytes = bytes.clone();
-        tasks.spawn(async move {
-            let mut buffer = [0; 8192];
-            while let read @ 1.. = from_node.read(&mut buffer).await? {
-                bytes.fetch_add(read as u64, Ordering::Relaxed);
-                to_client.write_all(&buffer[..read]).await?;
-            }
-            Ok(0)
-        });
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

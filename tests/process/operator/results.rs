@@ -1,10 +1,15 @@
 //! An operator reads the results of a charge run and changes many invoices at once, on a real
 //! cluster.
 
-use anyhow::Result;
-use billing_testkit::harness::steps::{billingctl, start_cluster};
-use billing_testkit::harness::{Cluster, invoice, invoices};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
+use anyhow::Result;
+use billing_testkit::harness::steps::{billingctl, command, start_cluster};
+use billing_testkit::harness::{Cluster, invoice, invoices, run};
+use tokio::net::TcpListener;
+
+use crate::counting_proxy::count_answers;
 use crate::office::{Office, declined_for_a_day, declined_for_good};
 
 /// Runs `billingctl invoice LINE`, checks its exit code and words, and returns its stdout.
@@ -93,4 +98,39 @@ async fn a_long_list_is_complete_and_has_the_same_payment_dates_as_a_short_one()
     let short = check(&cluster, "list --limit 70 -o csv", 0, &["there are more"]).await?;
     assert!(long.starts_with(&short), "{short}");
     cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_of_cancellations_reads_no_history_of_a_submitted_or_declined_invoice() -> Result<()>
+{
+    let mut test = Office::start().await?;
+    let cluster = &test.cluster;
+    cluster.submit([invoice("declined", "ben", 1_250)]).await?;
+    test.charge_all(&[("ben", declined_for_a_day("insufficient_funds"))])
+        .await?;
+    cluster.submit([invoice("submitted", "ana", 1_250)]).await?;
+    test.write("list.csv", "invoice_id\ndeclined\nsubmitted\n")?;
+
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let address = listener.local_addr()?;
+    let bytes = Arc::new(AtomicU64::new(0));
+    let counter = tokio::spawn(count_answers(listener, cluster.endpoint(1), bytes.clone()));
+    let read_by_plan = || {
+        let line = "invoice cancel --file list.csv --reason x --dry-run";
+        let mut command = command(&format!("billingctl --endpoints {address} {line}"))?;
+        run(command.current_dir(cluster.folder()))?.expect(0, &["2 invoices"])?;
+        anyhow::Ok(bytes.swap(0, Ordering::Relaxed))
+    };
+    let short = read_by_plan()?;
+    // Each round adds two records to each history, with some 200 bytes each.
+    let session = cluster.client.session("cem").await?;
+    for _ in 0..20 {
+        for id in ["declined", "submitted"] {
+            session.acquire(id).await?.release().await?;
+        }
+    }
+    let long = read_by_plan()?;
+    assert!(long < short + 4_000, "{short} and {long} bytes");
+    counter.abort();
+    test.cluster.stop().await
 }
