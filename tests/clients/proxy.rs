@@ -9,7 +9,7 @@ use billing_proto::v1::{self, charge_stream_request, charge_stream_response};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::{TryStreamExt, stream};
 use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt, StreamBody};
+use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::client::conn as client;
 use hyper::header::CONNECTION;
@@ -18,6 +18,7 @@ use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
+use serde_json::Value;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
@@ -200,6 +201,8 @@ impl Route {
             let request = request.map(|body| self.disturb_each::<v1::ChargeStreamRequest>(body));
             let response = self.call_node(request).await?;
             response.map(|body| self.disturb_each::<v1::ChargeStreamResponse>(body))
+        } else if path == "/v1/batch" {
+            self.pass_on_batch(request).await?
         } else {
             let method = Method::of(path);
             self.disturb(method, true).await?;
@@ -212,6 +215,26 @@ impl Route {
         // The proxy keeps the client's connection alive, whatever happens to its own.
         response.headers_mut().remove(CONNECTION);
         Ok(response)
+    }
+
+    /// Counts each call of a batch. The loss of one call's request or reply is that of all.
+    async fn pass_on_batch(&self, request: Request<Incoming>) -> Result<Response<Body>> {
+        let (head, body) = request.into_parts();
+        let body = body.collect().await?.to_bytes();
+        let batch: Value = serde_json::from_slice(&body)?;
+        let calls = batch["calls"].as_array().into_iter().flatten();
+        let methods: Vec<_> = calls
+            .map(|call| call["route"].as_str().and_then(Method::of))
+            .collect();
+        for method in &methods {
+            self.disturb(*method, true).await?;
+        }
+        let body = Full::new(body).map_err(anyhow::Error::from).boxed_unsync();
+        let response = self.call_node(Request::from_parts(head, body)).await?;
+        for method in &methods {
+            self.disturb(*method, false).await?;
+        }
+        Ok(response.map(boxed))
     }
 
     /// Fails if this request or reply is lost, and waits while it is delayed.

@@ -138,6 +138,9 @@ pub fn invalid_field(field: &str) -> Problem {
         "repeat" | "never" | "sends_reference" | "has_look_up" | "function_ended" => {
             "true or false".to_owned()
         }
+        calls if calls.starts_with("calls") && !calls.contains('.') => {
+            return Problem::invalid("calls must be a list of objects with route and body");
+        }
         _ => "a string".to_owned(),
     };
     Problem::invalid(format!("{field} must be {rule}"))

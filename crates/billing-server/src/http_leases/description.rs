@@ -18,7 +18,7 @@ const COMMON_ERRORS: [(&str, &str); 7] = [
     ("403", "The caller lacks the role, or may be a web page."),
     (
         "413",
-        "The body has more than 4 KiB, or 256 KiB for `finish` and `answer-look-up`.",
+        "The body has more than 4 KiB, or 256 KiB for `finish`, `answer-look-up` and `batch`.",
     ),
     ("415", "The body is not JSON."),
     (

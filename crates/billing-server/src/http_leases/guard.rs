@@ -12,24 +12,26 @@ use axum::response::{IntoResponse, Response};
 use billing_access::{Origin, STRANGER_REFUSAL};
 use billing_page::Options;
 use billing_rpc::LedgerName;
-use http::HeaderMap;
 use http::header::ORIGIN;
+use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::problem::{Code, Problem};
+use crate::node::Node;
 
-/// The names under which this node and its ledger answer.
-pub struct AcceptedNames {
+/// Says whether the node that answers is the leader. It names no other node, because a client must
+/// call only the addresses that its user has listed.
+const IS_LEADER: HeaderName = HeaderName::from_static("billing-is-leader");
+
+/// This node, and the names under which it and its ledger answer.
+pub struct ThisNode {
+    pub node: Node,
     pub page: Options,
     pub ledger: LedgerName,
 }
 
-/// Runs all checks, and names this node's ledger in each response to a program. They are one
-/// layer, because each layer clones and boxes all layers below it for each request.
-pub async fn check(
-    State(own): State<Arc<AcceptedNames>>,
-    request: Request,
-    next: Next,
-) -> Response {
+/// Runs all checks, and tells each program this node's ledger and whether it is the leader. They are
+/// one layer, because each layer clones and boxes all layers below it for each request.
+pub async fn check(State(own): State<Arc<ThisNode>>, request: Request, next: Next) -> Response {
     let origin = request.extensions().get::<Origin>();
     if origin.is_some_and(|origin| origin.is_stranger) {
         return Problem::new(Code::Forbidden, STRANGER_REFUSAL).into_response();
@@ -42,6 +44,9 @@ pub async fn check(
         Err(problem) => problem.into_response(),
     };
     own.ledger.add_to(response.headers_mut());
+    let is_leader = own.node.leader_elsewhere().is_none() && own.node.leader_hint().is_some();
+    let is_leader = HeaderValue::from_static(if is_leader { "true" } else { "false" });
+    response.headers_mut().insert(IS_LEADER, is_leader);
     response
 }
 

@@ -16,16 +16,23 @@ const MEDIA_TYPE: &str = "application/json";
 const BODY_BYTES_MAX: usize = 4 * 1024;
 /// A report may contain a stack trace, or a provider's error page.
 const REPORT_BYTES_MAX: usize = 256 * 1024;
+/// A batch may cost a node no more memory than a report.
+const BATCH_BYTES_MAX: usize = REPORT_BYTES_MAX;
 /// The lengths of the escapes in a JSON string: `\n`, `\u00e9`, and a surrogate pair.
 const ESCAPE_BYTES: [usize; 3] = [2, 6, 12];
 
 /// Returns a response with status 200 that no cache may keep.
 pub fn response(body: &impl Serialize) -> Response {
-    let headers = [(CONTENT_TYPE, MEDIA_TYPE), (CACHE_CONTROL, "no-store")];
     match serde_json::to_string(body) {
-        Ok(text) => (headers, text + "\n").into_response(),
+        Ok(text) => response_of_text(text),
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
+}
+
+/// Like [`response`], for a body that is JSON already.
+pub fn response_of_text(json: String) -> Response {
+    let headers = [(CONTENT_TYPE, MEDIA_TYPE), (CACHE_CONTROL, "no-store")];
+    (headers, json + "\n").into_response()
 }
 
 /// The body of a request: one JSON object with the fields of `T`.
@@ -36,6 +43,17 @@ impl<T: DeserializeOwned, S: Sync> FromRequest<S> for JsonBody<T> {
 
     async fn from_request(request: Request, _: &S) -> Result<JsonBody<T>, Problem> {
         parse(&read(request, BODY_BYTES_MAX).await?).map(JsonBody)
+    }
+}
+
+/// Like [`JsonBody`], for several calls.
+pub struct BatchBody<T>(pub T);
+
+impl<T: DeserializeOwned, S: Sync> FromRequest<S> for BatchBody<T> {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, _: &S) -> Result<BatchBody<T>, Problem> {
+        parse(&read(request, BATCH_BYTES_MAX).await?).map(BatchBody)
     }
 }
 

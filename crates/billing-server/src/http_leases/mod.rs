@@ -2,6 +2,7 @@
 //! caller's name, so their roles and limits apply. Decides nothing about a lease or a charge. See
 //! docs/reference/http-leases.md.
 
+mod batch;
 mod bodies;
 mod charge_bodies;
 mod charge_routes;
@@ -30,12 +31,16 @@ use problem::{Code, Problem};
 pub(crate) use services::Limits;
 use services::Services;
 
-/// Serves `/v1/leases/`, `/v1/charges/`, `/v1/events` and `/openapi.json`. `options` has the host
-/// names under which the web UI answers.
+/// Serves `/v1/leases/`, `/v1/charges/`, `/v1/events`, `/v1/batch` and `/openapi.json`. `options` has
+/// the host names under which the web UI answers.
 pub(crate) fn router(serving: &Serving, options: Options, limits: Limits) -> Router {
-    let (routes, description) = routes::all()
+    let services = Services::new(serving, limits);
+    let short_calls = routes::all()
         .merge(charge_routes::all())
-        .merge(invoice_routes::all())
+        .merge(invoice_routes::all());
+    let batch = batch::route(Router::from(short_calls.clone()).with_state(services.clone()));
+    let (routes, description) = short_calls
+        .merge(batch)
         .merge(due_routes::all())
         .merge(event_routes::all())
         .split_for_parts();
@@ -46,7 +51,8 @@ pub(crate) fn router(serving: &Serving, options: Options, limits: Limits) -> Rou
         let why = "the header Allow lists the methods of this route";
         Problem::new(Code::MethodNotAllowed, why)
     };
-    let names = guard::AcceptedNames {
+    let own = guard::ThisNode {
+        node: serving.node().clone(),
         page: options,
         ledger: serving.ledger(),
     };
@@ -57,6 +63,6 @@ pub(crate) fn router(serving: &Serving, options: Options, limits: Limits) -> Rou
         .route("/v1/leases/{*rest}", any(unknown_path))
         .route("/v1/charges", any(unknown_path))
         .route("/v1/charges/{*rest}", any(unknown_path))
-        .layer(from_fn_with_state(Arc::new(names), guard::check))
-        .with_state(Services::new(serving, limits))
+        .layer(from_fn_with_state(Arc::new(own), guard::check))
+        .with_state(services)
 }

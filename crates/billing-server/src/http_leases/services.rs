@@ -74,11 +74,16 @@ impl Services {
     }
 }
 
+/// An extension of a request that is one call of a batch.
+#[derive(Clone)]
+pub struct InBatch;
+
 /// The sender of one request. Its bearer token or its connection's certificate identifies it.
 pub struct HttpCaller {
     services: Arc<SharedServices>,
     origin: Origin,
     authorization: Option<HeaderValue>,
+    is_in_batch: bool,
 }
 
 impl FromRequestParts<Services> for HttpCaller {
@@ -90,6 +95,7 @@ impl FromRequestParts<Services> for HttpCaller {
             services: services.0.clone(),
             origin: head.extensions.get().cloned().ok_or_else(no_origin)?,
             authorization: head.headers.get(AUTHORIZATION).cloned(),
+            is_in_batch: head.extensions.get::<InBatch>().is_some(),
         })
     }
 }
@@ -105,6 +111,18 @@ impl HttpCaller {
             Ok(()) => invalid,
             Err(refusal) => Failure::from(refusal).into(),
         })
+    }
+
+    /// Fails with status 401 if the node checks roles, and does not know the caller.
+    pub fn refuse_if_unknown(&self) -> Result<(), Problem> {
+        // Each method refuses such a caller in this way.
+        match self.permit("GetLease") {
+            Err(refusal) if refusal.code() == tonic::Code::Unauthenticated => {
+                let why = "send a bearer token or a certificate that this node knows";
+                Err(Problem::new(Code::Unauthorized, why))
+            }
+            Ok(()) | Err(_) => Ok(()),
+        }
     }
 
     fn permit(&self, method: &str) -> Result<(), Status> {
@@ -200,8 +218,13 @@ impl HttpCaller {
     }
 
     /// Counts this request as a wait for a lease until the permit is dropped. Fails with status 429
-    /// at the limit.
+    /// at the limit, and with 400 in a batch, whose other answers would have to wait too.
     pub fn begin_wait(&self) -> Result<SemaphorePermit<'_>, Problem> {
+        if self.is_in_batch {
+            return Err(Problem::invalid(
+                "send a call with wait_ms alone, and not in a batch",
+            ));
+        }
         self.services.waits.try_acquire().map_err(|_| {
             let max = self.services.limits.waits_max;
             let why = format!("this node lets at most {max} requests wait: try another one");

@@ -11,7 +11,7 @@ use crate::shared::tls::connect_tls;
 
 const BOOTSTRAP: &str = "--bootstrap --no-prior-charges";
 
-fn create_token(setup: &NodeSetup, name: &str, role: &str) -> Result<String> {
+pub fn create_token(setup: &NodeSetup, name: &str, role: &str) -> Result<String> {
     let line = format!("billingctl token create --hashes hashes --name {name} --roles {role}");
     let token = run_in(setup.folder(), &line)?.expect(0, &[])?;
     Ok(token.trim().to_owned())

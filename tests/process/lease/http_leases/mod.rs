@@ -1,5 +1,6 @@
 //! Leases and own charges over HTTP and JSON, against real nodes.
 
+mod batches;
 mod calls;
 mod charges;
 mod description;
