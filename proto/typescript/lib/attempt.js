@@ -7,7 +7,7 @@ const { BillingdError, NotReported, Refused, Unavailable } = require("./errors.j
 const { Lease } = require("./lease.js");
 const { NotSent, Unknown } = require("./outcomes.js");
 const { hasKind, isOutcome, reportOf } = require("./reports.js");
-const { Deadline, pause } = require("./time.js");
+const { Deadline, after, pause } = require("./time.js");
 
 /** @import * as api from "../index.js" */
 /** @import { Charge } from "./client.js" */
@@ -24,8 +24,12 @@ class Attempt {
   #granted;
   #sendWindow;
   #leaseTime;
-  /** Aborts once `send` has ended, or will never start. */
-  #left = new AbortController();
+  #hasSendEnded = false;
+  /**
+   * Ends the renewals. Most sends end before the first one, and need no signal.
+   * @type {AbortController | undefined}
+   */
+  #renewals;
   /** @type {Set<"key" | "reference">} */
   #namesRead = new Set();
   /**
@@ -81,7 +85,7 @@ class Attempt {
 
   async #send() {
     const { send, signal } = this.#charge;
-    void this.#renewUntilLeft();
+    const cancelFirstRenewal = after(this.#renewalInMs(), () => this.#renewWhileSending());
     this.#outcome = Unknown("the function was cancelled");
     try {
       const returned = await send(this.#permission());
@@ -96,7 +100,9 @@ class Attempt {
       this.#outcome = Unknown(`the function has raised ${typeName(error)}`);
       throw error;
     } finally {
-      this.#left.abort();
+      this.#hasSendEnded = true;
+      cancelFirstRenewal();
+      this.#renewals?.abort();
     }
   }
 
@@ -105,9 +111,9 @@ class Attempt {
     const granted = this.#granted;
     const namesRead = this.#namesRead;
     const name = this.#charge.sendsReference ? "reference" : "key";
-    const remainingMs = () => (this.#left.signal.aborted ? 0 : this.#sendWindow.remainingMs);
+    const remainingMs = () => (this.#hasSendEnded ? 0 : this.#sendWindow.remainingMs);
     const refuseLateUse = () => {
-      if (this.#left.signal.aborted && !hasKind(this.#outcome, "charged", "pending")) {
+      if (this.#hasSendEnded && !hasKind(this.#outcome, "charged", "pending")) {
         throw new BillingdError("this permission has ended with send, so nothing may use it");
       }
     };
@@ -142,20 +148,23 @@ class Attempt {
     };
   }
 
-  async #renewUntilLeft() {
+  #renewalInMs() {
+    return Math.max(this.#leaseTime.remainingMs / RENEWALS_PER_TTL, RENEWAL_PAUSE_MS_MIN);
+  }
+
+  async #renewWhileSending() {
     const { nodes, invoiceId } = this.#charge;
     const fields = { id: invoiceId, token: this.#granted.token };
-    const options = { signal: this.#left.signal, outlastsDenial: true };
-    for (;;) {
-      const dueInMs = this.#leaseTime.remainingMs / RENEWALS_PER_TTL;
-      if (!(await pause(Math.max(dueInMs, RENEWAL_PAUSE_MS_MIN), options.signal))) return;
+    this.#renewals = new AbortController();
+    const options = { signal: this.#renewals.signal, outlastsDenial: true };
+    do {
       try {
         const { body, sentAt } = await nodes.call("leases/renew", fields, options);
         this.#leaseTime = new Deadline(sentAt, body.expires_in_ms);
       } catch (error) {
         if (!(error instanceof Unavailable)) return;
       }
-    }
+    } while (await pause(this.#renewalInMs(), options.signal));
   }
 
   /** After a read of both names, as by a spread, the provider may have got either one. */
@@ -183,10 +192,9 @@ class Attempt {
       ...fields,
       function_ended: outcome.kind !== "unknown" && !hasReadWrongName,
     };
-    const done = new AbortController();
-    void pause(nodes.timeoutMs, done.signal).then((isLate) => {
+    const cancelWarning = after(nodes.timeoutMs, () => {
       // If the process is killed meanwhile, this line is all that is left of the outcome.
-      if (isLate) warn(`no node has taken the report ${JSON.stringify(report)} yet`);
+      warn(`no node has taken the report ${JSON.stringify(report)} yet`);
     });
     try {
       const options = { timeoutMs: reportForMs, outlastsDenial: true };
@@ -196,7 +204,7 @@ class Attempt {
       warn(`the report ${JSON.stringify(report)} is not recorded: ${error}`);
       throw new NotReported(key, outcome, error);
     } finally {
-      done.abort();
+      cancelWarning();
     }
   }
 }

@@ -56,6 +56,7 @@ async function beginOnce(charge) {
     sends_reference: charge.sendsReference,
     has_look_up: charge.lookUp !== undefined,
     request_id: randomUUID(),
+    repeat: false,
   };
   const copies = { sent: 0, notApplied: 0 };
   const mayBeApplied = () => copies.sent - copies.notApplied;

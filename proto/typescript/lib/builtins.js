@@ -12,7 +12,7 @@ module.exports = {
   modules: process.getBuiltinModule("node:module"),
   os: process.getBuiltinModule("node:os"),
   path: process.getBuiltinModule("node:path"),
-  timers: process.getBuiltinModule("node:timers/promises"),
+  timers: process.getBuiltinModule("node:timers"),
   tls: process.getBuiltinModule("node:tls"),
   types: process.getBuiltinModule("node:util/types"),
 };

@@ -33,7 +33,7 @@ class CopyBudget {
   #slowAnswers;
   /**
    * The open calls, each of which checks after an answer whether it may send now.
-   * @type {Set<() => void>}
+   * @type {Set<(now: number) => void>}
    */
   listeners = new Set();
 
@@ -64,7 +64,7 @@ class CopyBudget {
       this.#slowAnswers ??= { sentAt, countsAt: now + COPY_AFTER_SILENCE_MS };
       this.#slowAnswers.sentAt = Math.max(this.#slowAnswers.sentAt, sentAt);
     }
-    for (const listener of this.listeners) listener();
+    for (const listener of this.listeners) listener(now);
   }
 
   /**

@@ -29,8 +29,9 @@ async function findLedger(transport, timeoutMs) {
     const decided = new AbortController();
     const asked = endpoints.map(async (endpoint) => {
       // A node answers this path with 404 and its ledger's name, even without a leader.
-      const options = { silenceMs, signal: decided.signal };
-      const reply = await transport.post(`${endpoint}/v1/charges`, {}, options);
+      const exchange = transport.post(endpoint, "charges", "{}", { silenceMs });
+      decided.signal.addEventListener("abort", exchange.hangUp);
+      const reply = await exchange.reply;
       if (reply.ledger || !replies.get(endpoint)?.ledger) replies.set(endpoint, reply);
       if (names().some(hasMajority)) decided.abort();
     });

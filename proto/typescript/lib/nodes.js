@@ -4,9 +4,11 @@
 // given up: the next node may get a copy, and the first answer counts.
 "use strict";
 
+const { Batches } = require("./batches.js");
 const { CopyBudget } = require("./copies.js");
 const { ClientStopped, Refused, Unavailable } = require("./errors.js");
 const { findLedger } = require("./ledger.js");
+const { Preference } = require("./preference.js");
 const { refusalOf } = require("./responses.js");
 const { Rotation } = require("./rotation.js");
 const { Semaphore } = require("./semaphore.js");
@@ -14,7 +16,7 @@ const { now, waitFor } = require("./time.js");
 
 /** @import { Request } from "./copies.js" */
 /** @import { Instant } from "./time.js" */
-/** @import { Reply, Transport } from "./transport.js" */
+/** @import { Exchange, Reply, Transport } from "./transport.js" */
 /** @import { Responses } from "./wire.js" */
 /**
  * @typedef {object} CallOptions
@@ -35,7 +37,7 @@ const { now, waitFor } = require("./time.js");
  * lack the route.
  * @typedef {"answered" | "refused" | "denied" | "foreign" | "busy" | "down"} Kind
  */
-/** @typedef {Reply & { kind: Kind, sentAt: Instant }} SortedReply */
+/** @typedef {{ request: Request, reply: Reply, kind: Kind, sentAt: Instant }} SortedReply */
 
 // Like a GET, this route changes nothing, and a retry asks for the rest of its wait. But it gets no
 // copy during that wait, because the ids that the leader hands to a second copy would come late.
@@ -43,8 +45,8 @@ const DUE_ROUTE = /** @type {const} */ ("charges/get-due-invoices");
 const SAME_NODE_AFTER_SILENCE_MS_MIN = 5000;
 // With less time left, a call sends nothing, because its request would be applied unseen.
 const TIME_LEFT_MS_MIN = 200;
-// Each call needs a connection of its own. With a lane for each route, a burst of new charges
-// neither uses up the nodes' connections, nor makes renewals and reports wait behind it.
+// A node takes only so many calls. With a lane for each route, a burst of new charges neither uses
+// them up, nor makes renewals and reports wait behind it.
 const CALLS_PER_LANE_MAX = 32;
 // For how many time-outs a call asks full nodes while they answer other calls. There is a limit,
 // because a cluster with full disks refuses only new work, and does so for long.
@@ -53,15 +55,19 @@ const FULL_NODE_TIMEOUTS_MAX = 6;
 const REQUEST_BYTES_MAX = 4 * 1024;
 const REPORT_BYTES_MAX = 256 * 1024;
 const REPORT_ROUTES = ["charges/finish", "charges/answer-look-up"];
+// The longest page of events, or list of due invoices, that the client reads.
+const LIST_LENGTH_MAX = 16 * 1024 * 1024;
+// A cheap read that every client may make.
+const NO_EVENTS = { after: "now" };
 
 /**
  * A node closes the connection while a larger request still arrives, so its refusal can get lost.
  * @param {string} route
- * @param {object} fields
+ * @param {string} body
  */
-function refuseTooLarge(route, fields) {
+function refuseTooLarge(route, body) {
   const bytesMax = REPORT_ROUTES.includes(route) ? REPORT_BYTES_MAX : REQUEST_BYTES_MAX;
-  if (Buffer.byteLength(JSON.stringify(fields)) <= bytesMax) return;
+  if (Buffer.byteLength(body) <= bytesMax) return;
   const why = `an id or a text is too long: this request has at most ${bytesMax} bytes`;
   throw new Refused("TOO_LARGE", why);
 }
@@ -81,9 +87,11 @@ function kindOf({ status, body, ledger: answeredBy }, ledger) {
   return body.code ? "refused" : "down";
 }
 
-/** @param {SortedReply | undefined} reply */
-function explain(reply) {
-  if (reply?.kind !== "foreign" || reply.status === 421) return reply?.summary ?? "no answer";
+/** @param {SortedReply | undefined} sorted */
+function explain(sorted) {
+  if (!sorted) return "no answer";
+  const { kind, reply } = sorted;
+  if (kind !== "foreign" || reply.status === 421) return reply.summary;
   return reply.ledger ? `has the ledger ${reply.ledger}` : "names no ledger";
 }
 
@@ -97,8 +105,8 @@ class Nodes {
   #ledger;
   /** @type {Promise<string> | undefined} */
   #check;
-  /** The endpoints, beginning with the one that has answered last. */
-  #order;
+  #batches;
+  #preference;
   /** @type {Map<string, Semaphore>} */
   #lanes = new Map();
   #budget = new CopyBudget();
@@ -113,7 +121,8 @@ class Nodes {
   constructor(transport, ledger, timeoutMs) {
     this.#transport = transport;
     this.#ledgerSetting = ledger;
-    this.#order = transport.endpoints;
+    this.#batches = new Batches(transport);
+    this.#preference = new Preference(transport.endpoints, this.#isLeader.bind(this));
     this.timeoutMs = timeoutMs;
   }
 
@@ -139,7 +148,8 @@ class Nodes {
         ? startedAt + waitMs + timeoutMs
         : Math.max(startedAt, this.#budget.lastAnswerAt) + timeoutMs;
     signal?.throwIfAborted();
-    refuseTooLarge(route, fields);
+    const text = JSON.stringify(fields);
+    refuseTooLarge(route, text);
     // No node before version 0.9 has the route of due invoices, so it needs no check.
     let ledger = route === DUE_ROUTE ? this.#ledgerSetting : undefined;
     if (ledger === undefined) {
@@ -156,8 +166,8 @@ class Nodes {
         throw new Unavailable("nothing was sent, because no node has answered in time");
       }
       const turnAt = now();
-      const reply = await this.#firstAnswer(route, fields, ledger, deadline, options);
-      return { body: /** @type {Responses[Route]} */ (reply.body), turnAt, sentAt: reply.sentAt };
+      const { reply, sentAt } = await this.#firstAnswer(route, text, ledger, deadline, options);
+      return { body: /** @type {Responses[Route]} */ (reply.body), turnAt, sentAt };
     } finally {
       if (hasTurn) lane?.release();
     }
@@ -186,8 +196,23 @@ class Nodes {
   async #checkCluster() {
     const ledger = this.#ledgerSetting ?? (await findLedger(this.#transport, this.timeoutMs));
     const until = performance.now() + this.timeoutMs;
-    await this.#firstAnswer("events", { after: "now" }, ledger, () => until, { isGet: true });
+    const query = JSON.stringify(NO_EVENTS);
+    await this.#firstAnswer("events", query, ledger, () => until, { isGet: true });
     return ledger;
+  }
+
+  /**
+   * Only an answer to a read counts, because a node that is cut off may still take itself for the
+   * leader.
+   * @param {string} endpoint
+   * @param {number} silenceMs
+   */
+  async #isLeader(endpoint, silenceMs) {
+    const ledger = this.#ledger ?? this.#ledgerSetting;
+    if (ledger === undefined || this.isClosed) return false;
+    const options = { ledger, silenceMs };
+    const reply = await this.#transport.get(endpoint, "events", NO_EVENTS, options).reply;
+    return kindOf(reply, ledger) === "answered" && reply.isLeader === true;
   }
 
   /** @param {string} name */
@@ -199,26 +224,30 @@ class Nodes {
 
   /**
    * @param {string} route
-   * @param {object} fields
+   * @param {string} text The fields, as JSON.
    * @param {string} ledger
    * @param {() => number} deadline
    * @param {CallOptions} options
    */
-  async #firstAnswer(route, fields, ledger, deadline, options) {
+  async #firstAnswer(route, text, ledger, deadline, options) {
     const { endpoints } = this.#transport;
+    const [askedFirst] = this.#preference.order;
     /** @type {Map<string, SortedReply>} */
     const replies = new Map();
     /** @param {Kind} kind */
-    const withKind = (kind) => [...replies.values()].filter((reply) => reply.kind === kind);
-    for await (const [request, reply] of this.#replies(route, fields, ledger, deadline, options)) {
+    const withKind = (kind) =>
+      [...replies.values()].filter((sorted) => sorted.kind === kind).map(({ reply }) => reply);
+    for await (const sorted of this.#replies(route, text, ledger, deadline, options)) {
+      const { request, reply, kind } = sorted;
       const { endpoint } = request;
-      if (reply.kind === "answered" || reply.kind === "refused") {
-        this.#order = [endpoint, ...endpoints.filter((other) => other !== endpoint)];
+      if (kind === "answered" || kind === "refused") {
+        this.#preference.noteAnswer(endpoint, reply.isLeader, endpoint === askedFirst);
+        this.#batches.noteAnswer(endpoint, reply);
         this.#budget.recordAnswer(request);
-        if (reply.kind === "refused") throw refusalOf(route, reply);
-        return reply;
+        if (kind === "refused") throw refusalOf(route, reply);
+        return sorted;
       }
-      replies.set(endpoint, reply);
+      replies.set(endpoint, sorted);
       const [denial] = withKind("denied");
       const mayBeServed = replies.size < endpoints.length || withKind("busy").length > 0;
       if (denial && !mayBeServed && !options.outlastsDenial) throw refusalOf(route, denial);
@@ -235,22 +264,25 @@ class Nodes {
   /**
    * Sends the request to the nodes in turn, and yields their replies.
    * @param {string} route
-   * @param {object} fields
+   * @param {string} text The fields, as JSON.
    * @param {string} ledger
    * @param {() => number} deadline
    * @param {CallOptions} options
    */
-  async *#replies(route, fields, ledger, deadline, options) {
+  async *#replies(route, text, ledger, deadline, options) {
     const { timeoutMs = this.timeoutMs, waitMs = 0, signal, stop, copies } = options;
-    const ended = new AbortController();
     const patienceMs = Math.max(SAME_NODE_AFTER_SILENCE_MS_MIN, this.timeoutMs / 2);
     const isList = options.isGet || route === DUE_ROUTE;
-    const post = { ledger, silenceMs: waitMs + 2 * patienceMs, signal: ended.signal, isList };
+    const lengthMax = isList ? LIST_LENGTH_MAX : undefined;
+    const post = { ledger, silenceMs: waitMs + 2 * patienceMs, lengthMax };
     const waitUntil = performance.now() + waitMs;
     const silentUntil = route === DUE_ROUTE ? waitUntil : 0;
     const sameNodeMs = waitMs + patienceMs;
-    const rotation = new Rotation(this.#order, this.#budget, sameNodeMs, waitMs > 0, silentUntil);
-    /** @type {[Request, SortedReply][]} */
+    const { order } = this.#preference;
+    const rotation = new Rotation(order, this.#budget, sameNodeMs, waitMs > 0, silentUntil);
+    /** @type {Set<Exchange>} */
+    const open = new Set();
+    /** @type {SortedReply[]} */
     const arrived = [];
     let until = deadline();
     const untilMax = until + (FULL_NODE_TIMEOUTS_MAX - 1) * timeoutMs;
@@ -258,36 +290,44 @@ class Nodes {
 
     /**
      * A list asks only for the rest of its wait, so that a retry ends within the call's time.
-     * @param {string} url
-     * @param {object} copy
+     * @param {string} endpoint
+     * @param {string} copy
      */
-    const exchange = (url, copy) => {
-      if (!isList) return this.#transport.post(url, copy, post);
+    const start = (endpoint, copy) => {
+      if (!isList) {
+        // A call that waits for a lease would hold up the others of its batch.
+        const sender = waitMs > 0 ? this.#transport : this.#batches;
+        return sender.post(endpoint, route, copy, post);
+      }
       const restMs = Math.max(0, Math.floor(waitUntil - performance.now()));
-      return this.#transport[options.isGet ? "get" : "post"](
-        url,
-        { ...copy, wait_ms: restMs },
-        post,
-      );
+      const fields = { ...JSON.parse(copy), wait_ms: restMs };
+      return options.isGet
+        ? this.#transport.get(endpoint, route, fields, post)
+        : this.#transport.post(endpoint, route, JSON.stringify(fields), post);
     };
 
     /** @param {Request} request */
     const send = async (request) => {
-      const copy = copies ? { ...fields, repeat: copies.sent > 0 } : fields;
+      const isRepeat = copies !== undefined && copies.sent > 0;
+      const copy = isRepeat ? JSON.stringify({ ...JSON.parse(text), repeat: true }) : text;
       if (copies) copies.sent += 1;
       const sentAt = now();
-      const reply = await exchange(`${request.endpoint}/v1/${route}`, copy);
+      const exchange = start(request.endpoint, copy);
+      open.add(exchange);
+      const reply = await exchange.reply;
+      open.delete(exchange);
       const kind = kindOf(reply, ledger);
       const isTurnedAway = reply.isUnsent || kind === "denied" || reply.status === 421;
       if (copies && (isTurnedAway || reply.isFull)) copies.notApplied += 1;
       // A call that a full node has turned away still waits for its turn.
       if (reply.isFull && !stop?.aborted) until = Math.min(deadline(), untilMax);
-      arrived.push([request, { ...reply, kind, sentAt }]);
-      rotation.retry(request, reply.isFull ?? false);
+      arrived.push({ request, reply, kind, sentAt });
+      if (kind !== "answered") rotation.retry(request, reply.isFull ?? false);
       wake();
     };
-    const wakeIfDue = () => {
-      if (performance.now() >= rotation.nextAt) wake();
+    /** @param {number} time */
+    const wakeIfDue = (time) => {
+      if (rotation.isDue(time)) wake();
     };
 
     // Waits for a lease need no budget, and each answer would have to visit all of them.
@@ -307,7 +347,7 @@ class Nodes {
       }
     } finally {
       this.#budget.listeners.delete(wakeIfDue);
-      ended.abort(null);
+      for (const exchange of open) exchange.hangUp();
     }
   }
 }

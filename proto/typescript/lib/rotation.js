@@ -50,10 +50,18 @@ class Rotation {
     return this.#needsBudget() ? Math.max(at, this.#budget.nextCopyAt) : at;
   }
 
+  /**
+   * Each answer asks this of all open calls, so the cheap comparison comes first.
+   * @param {number} now
+   */
+  isDue(now) {
+    return now >= this.#sendAt && now >= this.nextAt;
+  }
+
   /** Returns the request to send now, if one is due. */
   next() {
     const sentAt = performance.now();
-    const node = sentAt >= this.nextAt && this.#queue[0];
+    const node = this.isDue(sentAt) && this.#queue[0];
     if (!node) return undefined;
     if (this.#needsBudget()) {
       this.#budget.spend();

@@ -1,7 +1,7 @@
 // Deadlines and waits.
 "use strict";
 
-const { timers } = require("./builtins.js");
+const { clearTimeout, setTimeout } = require("./builtins.js").timers;
 
 // The margin for clocks that run differently: see docs/internals/time.md.
 const USABLE_SHARE = 0.98;
@@ -41,13 +41,23 @@ class Deadline {
 }
 
 /**
+ * Calls `action` after the time. Returns a function that cancels this.
+ * @param {number} ms
+ * @param {() => void} action
+ */
+function after(ms, action) {
+  const timer = setTimeout(action, Math.min(Math.max(Math.ceil(ms), 0), TIMER_MS_MAX));
+  return () => clearTimeout(timer);
+}
+
+/**
  * Waits for the time. False: the signal has aborted first.
  * @param {number} ms
  * @param {AbortSignal} [signal]
  */
-function pause(ms, signal) {
-  const delay = Math.min(Math.max(ms, 0), TIMER_MS_MAX);
-  return timers.setTimeout(delay, true, { signal }).catch(() => false);
+async function pause(ms, signal) {
+  await waitFor(undefined, ms, signal);
+  return !signal?.aborted;
 }
 
 /** @type {WeakMap<AbortSignal, Set<() => void>>} */
@@ -69,22 +79,28 @@ function waitsOf(signal) {
 
 /**
  * Waits until the promise settles, the time is over or a signal aborts. Leaves no timer behind.
- * @param {Promise<unknown>} promise
+ * @param {Promise<unknown> | undefined} promise
  * @param {number} ms
  * @param {(AbortSignal | undefined)[]} signals
+ * @returns {Promise<void>}
  */
-async function waitFor(promise, ms, ...signals) {
-  const done = new AbortController();
-  const end = () => done.abort(null);
-  promise.then(end, end);
-  if (signals.some((signal) => signal?.aborted)) return;
-  for (const signal of signals) if (signal) waitsOf(signal).add(end);
-  await pause(ms, done.signal);
-  for (const signal of signals) if (signal) waitsOf(signal).delete(end);
+function waitFor(promise, ms, ...signals) {
+  return new Promise((resolve) => {
+    const end = () => {
+      cancelTimer();
+      for (const signal of signals) if (signal) waitsOf(signal).delete(end);
+      resolve();
+    };
+    const cancelTimer = after(ms, end);
+    promise?.then(end, end);
+    for (const signal of signals) if (signal) waitsOf(signal).add(end);
+    if (signals.some((signal) => signal?.aborted)) end();
+  });
 }
 
 // TypeScript takes a class for a type only if it is exported in this form.
 exports.Deadline = Deadline;
+exports.after = after;
 exports.now = now;
 exports.pause = pause;
 exports.waitFor = waitFor;

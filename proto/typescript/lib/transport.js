@@ -6,10 +6,11 @@ const { X509Certificate } = require("./builtins.js").crypto;
 const { readFileSync } = require("./builtins.js").fs;
 const { http, https } = require("./builtins.js");
 const { resolve } = require("./builtins.js").path;
+const { clearTimeout, setTimeout } = require("./builtins.js").timers;
 const { createSecureContext } = require("./builtins.js").tls;
 const check = require("./check.js");
 
-/** @import { IncomingMessage } from "node:http" */
+/** @import { ClientRequest, IncomingMessage } from "node:http" */
 /** @import { Agent } from "node:https" */
 /** @import * as api from "../index.js" */
 /** @import { Problem } from "./wire.js" */
@@ -18,21 +19,24 @@ const check = require("./check.js");
  * @property {number} status Zero: no complete response has arrived.
  * @property {string} summary For people.
  * @property {string} [ledger]
+ * @property {boolean} [isLeader] A node of version 0.8 does not say it.
  * @property {Problem} [body] The JSON object, if the response has one.
  * @property {boolean} [isFull] The node has changed nothing, and asks the client to back off.
  * @property {boolean} [isUnsent] No connection was made, so the node has not got the request.
  */
 /**
- * `silenceMs` ends a request on a connection that may be dead.
- * @typedef {{
- *   ledger?: string, silenceMs: number, signal: AbortSignal, isList?: boolean
- * }} RequestOptions
+ * @typedef {object} RequestOptions
+ * @property {string} [ledger]
+ * @property {number} silenceMs Ends a request on a connection that may be dead.
+ * @property {number} [lengthMax] A longer response counts as none.
+ */
+/**
+ * One request. Its reply never rejects. `hangUp` does nothing once the reply has arrived.
+ * @typedef {{ reply: Promise<Reply>, hangUp: () => void }} Exchange
  */
 
 const READ_FILES_EVERY_MS = 1000;
-// A longer response counts as none. A list is a page of events, or the ids of due invoices.
 const RESPONSE_LENGTH_MAX = 64 * 1024;
-const LIST_LENGTH_MAX = 16 * 1024 * 1024;
 // An agent's time-out closes only idle connections.
 const POOL = { keepAlive: true, timeout: 4000 };
 const FULL_CODES = ["unavailable", "too_many_waits"];
@@ -62,22 +66,62 @@ function isLoopback(url) {
 }
 
 /**
- * @param {IncomingMessage} response
+ * @param {ClientRequest} request
  * @param {number} lengthMax
- * @returns {Promise<Reply>}
+ * @returns {Promise<[IncomingMessage, string]>}
  */
-async function readReply(response, lengthMax) {
-  let text = "";
-  for await (const chunk of response.setEncoding("utf8")) {
-    text += chunk;
-    if (text.length > lengthMax) throw new Error("the response is too long");
-  }
-  const status = response.statusCode ?? 0;
+function readResponse(request, lengthMax) {
+  return new Promise((resolve, reject) => {
+    request.on("error", reject).on("response", (response) => {
+      let text = "";
+      response.setEncoding("utf8").on("error", reject);
+      response.on("end", () => resolve([response, text]));
+      response.on("data", (chunk) => {
+        text += chunk;
+        if (text.length <= lengthMax) return;
+        reject(new Error("the response is too long"));
+        request.destroy();
+      });
+    });
+  });
+}
+
+/**
+ * @param {number} status
+ * @param {Problem | undefined} body
+ * @param {boolean} hasRetryAfter
+ * @param {Pick<Reply, "ledger" | "isLeader">} node
+ * @returns {Reply}
+ */
+function replyOf(status, body, hasRetryAfter, { ledger, isLeader }) {
+  const summary = body?.detail ?? `status ${status}`;
+  const isFull = hasRetryAfter && FULL_CODES.includes(body?.code ?? "");
+  return { status, summary, ledger, isLeader, body, isFull };
+}
+
+/**
+ * @param {IncomingMessage} response
+ * @param {string} text
+ * @returns {Reply}
+ */
+function parseReply({ statusCode = 0, headers }, text) {
   const body = text.startsWith("{") ? JSON.parse(text) : undefined;
-  const ledger = response.headers["billing-ledger"]?.toString();
-  const summary = body?.detail ?? `status ${status} ${JSON.stringify(text.slice(0, 200))}`;
-  const isFull = FULL_CODES.includes(body?.code) && "retry-after" in response.headers;
-  return { status, summary, ledger, body, isFull };
+  const ledger = headers["billing-ledger"]?.toString();
+  const isLeader =
+    "billing-is-leader" in headers ? headers["billing-is-leader"] === "true" : undefined;
+  const reply = replyOf(statusCode, body, "retry-after" in headers, { ledger, isLeader });
+  if (!body?.detail) reply.summary += ` ${JSON.stringify(text.slice(0, 200))}`;
+  return reply;
+}
+
+/**
+ * @param {unknown} error
+ * @returns {Reply}
+ */
+function failure(error) {
+  const { code = "", message } = /** @type {NodeJS.ErrnoException} */ (error);
+  const hint = code.startsWith("HPE_") ? ": is this the HTTP port, and does it need TLS?" : "";
+  return { status: 0, summary: (message || code) + hint, isUnsent: code === "ECONNREFUSED" };
 }
 
 class Transport {
@@ -122,23 +166,24 @@ class Transport {
   }
 
   /**
-   * Never rejects.
-   * @param {string} url
-   * @param {object} fields
+   * @param {string} endpoint
+   * @param {string} route
+   * @param {string} body
    * @param {RequestOptions} options
    */
-  post(url, fields, options) {
-    return this.#send("POST", url, JSON.stringify(fields), options);
+  post(endpoint, route, body, options) {
+    return this.#send("POST", `${endpoint}/v1/${route}`, body, options);
   }
 
   /**
-   * Never rejects.
-   * @param {string} url
+   * @param {string} endpoint
+   * @param {string} route
    * @param {object} query
    * @param {RequestOptions} options
    */
-  get(url, query, options) {
-    return this.#send("GET", `${url}?${new URLSearchParams(Object.entries(query))}`, "", options);
+  get(endpoint, route, query, options) {
+    const url = `${endpoint}/v1/${route}?${new URLSearchParams(Object.entries(query))}`;
+    return this.#send("GET", url, "", options);
   }
 
   /**
@@ -146,32 +191,33 @@ class Transport {
    * @param {string} url
    * @param {string} body
    * @param {RequestOptions} options
-   * @returns {Promise<Reply>}
+   * @returns {Exchange}
    */
-  async #send(method, url, body, { ledger, silenceMs, signal, isList }) {
+  #send(method, url, body, { ledger, silenceMs, lengthMax = RESPONSE_LENGTH_MAX }) {
     this.#reloadFiles();
     const isTls = url.startsWith("https:");
     const agent = isTls ? this.#tlsAgent : this.#plainAgent;
     const request = (isTls ? https : http).request(url, { method, agent });
-    const hangUp = () => request.destroy(new Error("no answer"));
+    let hasEnded = false;
+    const hangUp = () => {
+      if (!hasEnded) request.destroy(new Error("no answer"));
+    };
     const timer = setTimeout(hangUp, silenceMs);
-    signal.addEventListener("abort", hangUp);
-    try {
-      if (body) request.setHeader("content-type", "application/json");
-      if (ledger) request.setHeader("billing-ledger", ledger);
-      if (this.#token) request.setHeader("authorization", `Bearer ${this.#token}`);
-      const response = await new Promise((resolve, reject) => {
-        request.on("response", resolve).on("error", reject).end(body);
-      });
-      return await readReply(response, isList ? LIST_LENGTH_MAX : RESPONSE_LENGTH_MAX);
-    } catch (error) {
-      const { code = "", message } = /** @type {NodeJS.ErrnoException} */ (error);
-      const hint = code.startsWith("HPE_") ? ": is this the HTTP port, and does it need TLS?" : "";
-      return { status: 0, summary: (message || code) + hint, isUnsent: code === "ECONNREFUSED" };
-    } finally {
-      clearTimeout(timer);
-      signal.removeEventListener("abort", hangUp);
-    }
+    const exchange = async () => {
+      try {
+        if (body) request.setHeader("content-type", "application/json");
+        if (ledger) request.setHeader("billing-ledger", ledger);
+        if (this.#token) request.setHeader("authorization", `Bearer ${this.#token}`);
+        const [response, text] = await readResponse(request.end(body), lengthMax);
+        return parseReply(response, text);
+      } catch (error) {
+        return failure(error);
+      } finally {
+        hasEnded = true;
+        clearTimeout(timer);
+      }
+    };
+    return { reply: exchange(), hangUp };
   }
 
   /** Closes the connections. A later request opens a new one. */
@@ -211,4 +257,6 @@ class Transport {
 }
 
 // TypeScript takes a class for a type only if it is exported in this form.
+exports.RESPONSE_LENGTH_MAX = RESPONSE_LENGTH_MAX;
 exports.Transport = Transport;
+exports.replyOf = replyOf;

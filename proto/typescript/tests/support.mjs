@@ -70,10 +70,24 @@ export async function serve(listener) {
 }
 
 /**
- * Stands in front of a node. `onReply` sees each POST once the node has answered it, and can
- * delay the reply, or lose it by returning "lose".
+ * Returns the calls of a POST, each with the last part of its path.
+ * @param {string} route
+ * @param {Record<string, unknown> & { calls?: { route: string, body: string }[] }} fields
+ * @returns {{ route: string, fields: Record<string, unknown> }[]}
+ */
+export function callsIn(route, fields) {
+  if (route !== "batch") return [{ route, fields }];
+  return (fields.calls ?? []).map((call) => ({
+    route: call.route.split("/").at(-1) ?? "",
+    fields: JSON.parse(call.body),
+  }));
+}
+
+/**
+ * Stands in front of a node. `onReply` sees each call of a POST once the node has answered it, and
+ * how many calls that POST has. It can delay the reply, or lose it by returning "lose".
  * @param {string} endpoint
- * @param {(route: string, fields: Record<string, unknown>) => unknown} onReply
+ * @param {(route: string, fields: Record<string, unknown>, count: number) => unknown} onReply
  */
 export function proxy(endpoint, onReply) {
   return serve(async (request, response) => {
@@ -83,7 +97,9 @@ export function proxy(endpoint, onReply) {
       const reply = await fetch(`http://${endpoint}${request.url}`, body ? post : {});
       const answer = await reply.text();
       const route = request.url?.split("/").at(-1) ?? "";
-      if (body && (await onReply(route, JSON.parse(body))) === "lose") {
+      const calls = body ? callsIn(route, JSON.parse(body)) : [];
+      const verdicts = calls.map((call) => onReply(call.route, call.fields, calls.length));
+      if ((await Promise.all(verdicts)).includes("lose")) {
         response.destroy();
       } else {
         response.writeHead(reply.status, Object.fromEntries(reply.headers)).end(answer);
