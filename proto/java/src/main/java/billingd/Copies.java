@@ -9,12 +9,9 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.BlockingQueue;
-import java.util.concurrent.Callable;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CompletionService;
 import java.util.concurrent.ExecutionException;
-import java.util.concurrent.ExecutorCompletionService;
 import java.util.concurrent.Future;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.ThreadLocalRandom;
@@ -40,12 +37,10 @@ final class Copies implements AutoCloseable {
     private final Duration silenceMax;
     private final boolean waitsForLease;
     private final Deadline copiesFrom;
-    private final Function<URI, Callable<Reply>> nextCopy;
+    private final Function<URI, CompletableFuture<Reply>> sendCopy;
     /** Has at most one reply and one wake-up for each node. */
     private final BlockingQueue<Future<Reply>> finished = new LinkedBlockingQueue<>();
 
-    private final CompletionService<Reply> requests =
-            new ExecutorCompletionService<>(Threads.POOL, finished);
     private final Runnable waker = () -> finished.add(WAKE_UP);
     private final Map<Future<Reply>, OpenRequest> open = new HashMap<>();
     private final Map<URI, Deadline> pausedUntil = new HashMap<>();
@@ -68,13 +63,13 @@ final class Copies implements AutoCloseable {
             Duration silence,
             Duration wait,
             Deadline copiesFrom,
-            Function<URI, Callable<Reply>> nextCopy) {
+            Function<URI, CompletableFuture<Reply>> sendCopy) {
         this.turns = new ArrayList<>(nodes);
         this.budget = budget;
         this.silenceMax = silence.plus(wait);
         this.waitsForLease = !wait.isZero();
         this.copiesFrom = copiesFrom;
-        this.nextCopy = nextCopy;
+        this.sendCopy = sendCopy;
     }
 
     /** Returns the next reply, or null at the deadline. Throws {@link Interrupted}. */
@@ -144,7 +139,9 @@ final class Copies implements AutoCloseable {
     private void send(URI node) {
         turns.remove(node);
         turns.add(node);
-        open.put(requests.submit(nextCopy.apply(node)), new OpenRequest(node, Deadline.now()));
+        CompletableFuture<Reply> reply = sendCopy.apply(node);
+        open.put(reply, new OpenRequest(node, Deadline.now()));
+        reply.whenComplete((result, failure) -> finished.add(reply));
     }
 
     private void cancelSilentCopies() {

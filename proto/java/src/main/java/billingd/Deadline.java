@@ -27,13 +27,18 @@ record Deadline(long nanos, long wallMs) {
         return one.compareTo(other) < 0 ? one : other;
     }
 
+    /** A part of the capped time. {@link Duration#dividedBy} would compute with BigDecimal. */
+    static Duration part(Duration time, int parts) {
+        return Duration.ofNanos(capped(time).toNanos() / parts);
+    }
+
     Deadline plus(Duration time) {
         return new Deadline(nanos + capped(time).toNanos(), wallMs + capped(time).toMillis());
     }
 
     /** Adds a time that the cluster has granted, less the margin of docs/internals/time.md. */
     Deadline plusUsable(Duration granted) {
-        return plus(granted.multipliedBy(98).dividedBy(100).minusMillis(100));
+        return plus(granted.minus(part(granted, 50)).minusMillis(100));
     }
 
     Duration remaining() {
@@ -47,6 +52,6 @@ record Deadline(long nanos, long wallMs) {
     }
 
     boolean hasPassed() {
-        return remaining().isZero();
+        return nanos - System.nanoTime() <= 0 || wallMs <= System.currentTimeMillis();
     }
 }

@@ -1,6 +1,5 @@
 package billingd;
 
-import java.io.IOException;
 import java.net.URI;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
@@ -12,6 +11,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.atomic.AtomicReference;
@@ -38,6 +38,8 @@ final class Nodes {
         default void noteTurnedAway() {}
     }
 
+    private record Destination(URI node, String route) {}
+
     private final List<URI> endpoints;
     private final Transport transport;
     private final Duration timeout;
@@ -48,9 +50,13 @@ final class Nodes {
     /** Each route has its own, so that no report or renewal waits behind a Begin. */
     private final Map<String, Lane> lanes = new ConcurrentHashMap<>();
 
+    private final Preference preference;
+    private final Map<Destination, Batches> batches = new ConcurrentHashMap<>();
+    /** The nodes whose last answer has stated their role. A node of version 0.8 takes no batch. */
+    private final Set<URI> takeBatches = ConcurrentHashMap.newKeySet();
+
     private final ScheduledExecutorService renewalTimer = Threads.timer(Lane.OPEN_CALLS_MAX);
     private volatile boolean isChecked;
-    private volatile int answeredLast;
     private volatile Deadline answeredAt = Deadline.now();
 
     Nodes(List<URI> endpoints, Transport transport, Duration timeout, String ledger) {
@@ -59,6 +65,7 @@ final class Nodes {
         this.timeout = timeout;
         this.ledger = new AtomicReference<>(ledger);
         this.budget = new CopyBudget(endpoints);
+        this.preference = new Preference(endpoints, node -> send(node, Events.ROUTE, noEvents()));
     }
 
     Duration timeout() {
@@ -130,11 +137,17 @@ final class Nodes {
         if (ledger.get() == null && endpoints.size() > 1) {
             ledger.compareAndSet(null, chooseLedger(limit.deadline()));
         }
-        firstAnswer(Events.ROUTE, () -> new Json().put("after", "now"), limit, Duration.ZERO);
+        firstAnswer(Events.ROUTE, Nodes::noEvents, limit, Duration.ZERO);
+    }
+
+    /** A cheap read that every client may make. */
+    private static Json noEvents() {
+        return new Json().put("after", "now");
     }
 
     private Reply firstAnswer(String route, Request request, Timeout limit, Duration wait) {
         Map<URI, Reply> replies = new HashMap<>();
+        URI askedFirst = preference.order().get(0);
         try (Copies copies = copies(route, request, budget, wait)) {
             while (true) {
                 Reply reply = copies.next(limit.deadline());
@@ -143,11 +156,11 @@ final class Nodes {
                 }
                 switch (reply.kind()) {
                     case ANSWERED -> {
-                        noteAnswer(route, reply);
+                        noteAnswer(route, reply, askedFirst);
                         return reply;
                     }
                     case REFUSED -> {
-                        noteAnswer(route, reply);
+                        noteAnswer(route, reply, askedFirst);
                         throw Refused.of(reply.body());
                     }
                     case FULL -> {
@@ -170,8 +183,13 @@ final class Nodes {
         }
     }
 
-    private void noteAnswer(String route, Reply answer) {
-        answeredLast = endpoints.indexOf(answer.node());
+    private void noteAnswer(String route, Reply answer, URI askedFirst) {
+        preference.noteAnswer(answer, answer.node().equals(askedFirst));
+        if (answer.role() == Response.Role.UNSTATED) {
+            takeBatches.remove(answer.node());
+        } else {
+            takeBatches.add(answer.node());
+        }
         answeredAt = Deadline.now();
         lane(route).noteAnswer();
         budget.noteAnswer(answer);
@@ -218,39 +236,59 @@ final class Nodes {
     }
 
     private Copies copies(String route, Request request, CopyBudget paidFrom, Duration wait) {
-        List<URI> turns = new ArrayList<>(endpoints);
-        Collections.rotate(turns, -answeredLast);
         // The due ids that the leader hands to a second copy would come late.
         Deadline copiesFrom = route.equals(DueInvoices.ROUTE)
                 ? Deadline.after(wait.plus(CopyBudget.SILENCE))
                 : Deadline.now();
-        return new Copies(turns, paidFrom, timeout.dividedBy(2), wait, copiesFrom, node -> {
-            Json body = request.nextCopy();
-            refuseIfTooLarge(route, body);
-            return () -> send(node, route, body);
-        });
+        return new Copies(
+                preference.order(),
+                paidFrom,
+                Deadline.part(timeout, 2),
+                wait,
+                copiesFrom,
+                node -> send(node, route, request.nextCopy()));
     }
 
     /** A node closes the connection while such a request arrives, so its refusal can get lost. */
-    private static void refuseIfTooLarge(String route, Json body) {
+    private static void refuseIfTooLarge(String route, String body) {
         int bytesMax = REPORT_ROUTES.contains(route) ? REPORT_BYTES_MAX : REQUEST_BYTES_MAX;
-        if (body.toString().getBytes(StandardCharsets.UTF_8).length > bytesMax) {
+        if (body.getBytes(StandardCharsets.UTF_8).length > bytesMax) {
             String why = "an id or a text is too long: this request has at most %d bytes";
             throw new Refused("TOO_LARGE", new Json().put("detail", why.formatted(bytesMax)));
         }
     }
 
-    private Reply send(URI node, String route, Json body) throws IOException, InterruptedException {
+    /** Cancelling the result hangs up. */
+    private CompletableFuture<Reply> send(URI node, String route, Json fields) {
         Deadline sentAt = Deadline.now();
-        URI url = node.resolve("/v1/" + route);
-        var response = route.equals(Events.ROUTE)
-                ? transport.get(url, ledgerOrEmpty(), body)
-                : transport.post(url, ledgerOrEmpty(), body);
-        String named = Reply.ledgerOf(response);
-        if (endpoints.size() == 1 && !named.isEmpty()) {
-            ledger.compareAndSet(null, named);
+        return Futures.map(request(node, route, fields), response -> {
+            if (endpoints.size() == 1 && !response.ledger().isEmpty()) {
+                ledger.compareAndSet(null, response.ledger());
+            }
+            return Reply.of(node, route, response, ledgerOrEmpty(), sentAt);
+        });
+    }
+
+    private CompletableFuture<Response> request(URI node, String route, Json fields) {
+        String body = fields.toString();
+        refuseIfTooLarge(route, body);
+        if (route.equals(Events.ROUTE)) {
+            return Futures.start(() -> transport.get(node, route, ledgerOrEmpty(), fields));
         }
-        return Reply.of(node, response, ledgerOrEmpty(), sentAt);
+        boolean isList = route.equals(DueInvoices.ROUTE);
+        // A call that waits at the node would hold up the others of its batch.
+        boolean isShort = !isList && fields.number("wait_ms") == 0;
+        if (isShort && body.length() <= Batches.BODY_LENGTH_MAX && takeBatches.contains(node)) {
+            return batchesFor(node, route).post(body);
+        }
+        int bytesMax = isList ? Transport.LIST_BYTES_MAX : Transport.RESPONSE_BYTES_MAX;
+        return Futures.start(() -> transport.post(node, route, ledgerOrEmpty(), body, bytesMax));
+    }
+
+    private Batches batchesFor(URI node, String route) {
+        return batches.computeIfAbsent(
+                new Destination(node, route),
+                unused -> new Batches(transport, node, route, this::ledgerOrEmpty));
     }
 
     private String ledgerOrEmpty() {

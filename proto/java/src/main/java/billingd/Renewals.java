@@ -27,7 +27,7 @@ final class Renewals {
 
     synchronized void scheduleNext() {
         if (!isStopped) {
-            Duration pause = leaseUntil.remaining().dividedBy(RENEWALS_PER_TTL);
+            Duration pause = Deadline.part(leaseUntil.remaining(), RENEWALS_PER_TTL);
             long pauseMs = Math.max(pause.toMillis(), PAUSE_MS_MIN);
             next = nodes.renewalTimer().schedule(this::renew, pauseMs, TimeUnit.MILLISECONDS);
         }

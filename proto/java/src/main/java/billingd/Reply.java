@@ -2,7 +2,6 @@ package billingd;
 
 import java.net.ConnectException;
 import java.net.URI;
-import java.net.http.HttpResponse;
 import java.util.List;
 import javax.net.ssl.SSLHandshakeException;
 
@@ -12,7 +11,14 @@ import javax.net.ssl.SSLHandshakeException;
  * @param ledger the ledger that the node has named, or empty
  * @param why the error, for people
  */
-record Reply(URI node, Kind kind, String ledger, Json body, String why, Deadline sentAt) {
+record Reply(
+        URI node,
+        Kind kind,
+        String ledger,
+        Response.Role role,
+        Json body,
+        String why,
+        Deadline sentAt) {
     enum Kind {
         ANSWERED,
         /** By the cluster, so every node would say the same. */
@@ -28,20 +34,20 @@ record Reply(URI node, Kind kind, String ledger, Json body, String why, Deadline
     }
 
     /** Sorts a response. {@code ledger} is the client's, or empty if that is not known. */
-    static Reply of(URI node, HttpResponse<String> response, String ledger, Deadline sentAt) {
-        int status = response.statusCode();
+    static Reply of(URI node, String route, Response response, String ledger, Deadline sentAt) {
+        int status = response.status();
         if (status == 404) {
-            return withoutRoute(node, response.uri().getPath(), sentAt);
+            return withoutRoute(node, "/v1/" + route, sentAt);
         }
-        String named = ledgerOf(response);
-        Json body = Json.parse(response.body());
+        String named = response.ledger();
+        Json body = response.body();
         String why = body.has("detail") ? body.text("detail") : "status " + status;
         boolean isProblem = body.has("code");
         boolean isRefusal = isProblem && List.of(400, 409, 410, 413).contains(status);
         boolean isAnswer = status == 200 && !body.isEmpty();
         boolean isFull = status == 503
                 && body.text("code").equals("unavailable")
-                && response.headers().firstValue("Retry-After").isPresent();
+                && response.hasRetryAfter();
         Kind kind;
         if (status == 421) {
             kind = Kind.UNREACHABLE;
@@ -58,7 +64,7 @@ record Reply(URI node, Kind kind, String ledger, Json body, String why, Deadline
         } else {
             kind = isAnswer ? Kind.ANSWERED : Kind.REFUSED;
         }
-        return new Reply(node, kind, named, body, why, sentAt);
+        return new Reply(node, kind, named, response.role(), body, why, sentAt);
     }
 
     private static Reply withoutRoute(URI node, String path, Deadline sentAt) {
@@ -67,18 +73,15 @@ record Reply(URI node, Kind kind, String ledger, Json body, String why, Deadline
         String why = "the cluster is too old for this call, and has changed nothing: upgrade all"
                 + " its nodes. " + needs + " or later (no " + path + ")";
         Json problem = new Json().put("code", "unimplemented").put("detail", why);
-        return new Reply(node, Kind.DENIED, "", problem, why, sentAt);
+        return new Reply(node, Kind.DENIED, "", Response.Role.UNSTATED, problem, why, sentAt);
     }
 
     static Reply failed(URI node, Throwable error, Deadline sentAt) {
         boolean isDown =
                 error instanceof ConnectException || error instanceof SSLHandshakeException;
         Kind kind = isDown ? Kind.UNREACHABLE : Kind.UNKNOWN;
-        return new Reply(node, kind, "", new Json(), error.toString(), sentAt);
-    }
-
-    static String ledgerOf(HttpResponse<String> response) {
-        return response.headers().firstValue(Transport.LEDGER_HEADER).orElse("");
+        String why = error.toString();
+        return new Reply(node, kind, "", Response.Role.UNSTATED, new Json(), why, sentAt);
     }
 
     boolean hasOtherLedger() {

@@ -14,7 +14,7 @@ final class Timeout {
 
     private Timeout(Duration length, Deadline deadline) {
         this.length = length;
-        this.reserve = Deadline.min(RESERVE_MAX, deadline.remaining().dividedBy(10));
+        this.reserve = Deadline.min(RESERVE_MAX, Deadline.part(deadline.remaining(), 10));
         this.deadline = deadline;
     }
 

@@ -6,7 +6,6 @@ import java.net.URI;
 import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
 import java.net.http.HttpRequest.BodyPublishers;
-import java.net.http.HttpResponse;
 import java.net.http.HttpResponse.BodySubscriber;
 import java.net.http.HttpResponse.BodySubscribers;
 import java.nio.charset.StandardCharsets;
@@ -18,10 +17,12 @@ import java.time.Duration;
 /** Sends one request to one node, with the credentials that the client's files have now. */
 final class Transport {
     static final String LEDGER_HEADER = "Billing-Ledger";
+    static final int RESPONSE_BYTES_MAX = 64 << 10;
+    /** For a page of events, or the ids of due invoices. */
+    static final int LIST_BYTES_MAX = 16 << 20;
+
     private static final Duration READ_FILES_EVERY = Duration.ofSeconds(1);
     private static final int FILE_BYTES_MAX = 1 << 20;
-    private static final int RESPONSE_BYTES_MAX = 64 << 10;
-    private static final int LIST_BYTES_MAX = 16 << 20;
 
     private final Path cacert;
     private final Path cert;
@@ -43,24 +44,27 @@ final class Transport {
         readFiles();
     }
 
-    /** An interrupt cancels the request. An empty {@code ledger} names none. */
-    HttpResponse<String> post(URI route, String ledger, Json body)
+    /**
+     * An interrupt cancels the request. An empty {@code ledger} names none.
+     *
+     * @param bytesMax a longer response counts as none
+     */
+    Response post(URI node, String route, String ledger, String body, int bytesMax)
             throws IOException, InterruptedException {
-        HttpRequest.Builder request = HttpRequest.newBuilder(route)
+        HttpRequest.Builder request = HttpRequest.newBuilder(node.resolve("/v1/" + route))
                 .header("Content-Type", "application/json")
-                .POST(BodyPublishers.ofString(body.toString()));
-        boolean isList = route.getPath().endsWith(DueInvoices.ROUTE);
-        return send(request, ledger, isList ? LIST_BYTES_MAX : RESPONSE_BYTES_MAX);
+                .POST(BodyPublishers.ofString(body));
+        return send(request, ledger, bytesMax);
     }
 
     /** As {@link #post}, for a page of events. */
-    HttpResponse<String> get(URI route, String ledger, Json query)
+    Response get(URI node, String route, String ledger, Json query)
             throws IOException, InterruptedException {
-        URI url = URI.create(route + "?" + query.toQuery());
+        URI url = node.resolve("/v1/" + route + "?" + query.toQuery());
         return send(HttpRequest.newBuilder(url), ledger, LIST_BYTES_MAX);
     }
 
-    private HttpResponse<String> send(HttpRequest.Builder request, String ledger, int bytesMax)
+    private Response send(HttpRequest.Builder request, String ledger, int bytesMax)
             throws IOException, InterruptedException {
         reload();
         if (!ledger.isEmpty()) {
@@ -70,7 +74,7 @@ final class Transport {
             request.header("Authorization", "Bearer " + token);
         }
         // sendAsync completes in the common pool, which a parallel stream of charges can fill.
-        return http.send(request.build(), head -> boundedBody(bytesMax));
+        return Response.of(http.send(request.build(), head -> boundedBody(bytesMax)));
     }
 
     /** Cuts a longer body off, so that it is no JSON and counts as no answer. */

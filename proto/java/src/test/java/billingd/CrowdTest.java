@@ -244,7 +244,8 @@ class CrowdTest {
     }
 
     private static Reply answer(URI node, Deadline sentAt) {
-        return new Reply(node, Reply.Kind.ANSWERED, "", new Json(), "", sentAt);
+        return new Reply(
+                node, Reply.Kind.ANSWERED, "", Response.Role.UNSTATED, new Json(), "", sentAt);
     }
 
     @Test

@@ -29,6 +29,8 @@ final class MockNode implements AutoCloseable {
     volatile String heldRoute = "";
     /** The node says that it is full to each request for this invoice. */
     volatile String fullFor;
+    /** Null: the node does not state its role, as one of version 0.8. */
+    volatile Boolean isLeader;
 
     private final List<String> requests = new CopyOnWriteArrayList<>();
     private final HttpServer server = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 500);
@@ -75,6 +77,9 @@ final class MockNode implements AutoCloseable {
                 permits.acquireUninterruptibly();
             }
             exchange.getResponseHeaders().add(Transport.LEDGER_HEADER, LEDGER);
+            if (isLeader != null) {
+                exchange.getResponseHeaders().add(Response.ROLE_HEADER, isLeader.toString());
+            }
             if (statuses.containsKey(route)) {
                 Provider.respond(exchange, statuses.get(route), "{}");
             } else if (isFull) {

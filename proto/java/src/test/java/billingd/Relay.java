@@ -11,8 +11,11 @@ import java.net.http.HttpRequest;
 import java.net.http.HttpRequest.BodyPublishers;
 import java.net.http.HttpResponse.BodyHandlers;
 import java.nio.charset.StandardCharsets;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.atomic.AtomicReference;
 
 /** Stands in front of a node, notes what it has answered, and can lose the replies of one route. */
 final class Relay implements AutoCloseable {
@@ -24,6 +27,10 @@ final class Relay implements AutoCloseable {
     /** The last part of the path whose replies are lost. */
     volatile String losesRepliesOf = "";
 
+    /** As {@link #losesRepliesOf}, for one batch. Null once that reply is lost. */
+    final AtomicReference<String> losesNextBatchOf = new AtomicReference<>();
+
+    final List<Integer> batchSizes = new CopyOnWriteArrayList<>();
     volatile boolean dropsLedgerHeader;
     volatile int paddingBytes;
     volatile Node node;
@@ -53,6 +60,25 @@ final class Relay implements AutoCloseable {
         server.stop(0);
     }
 
+    /** Returns whether the reply is lost. */
+    private boolean noteCalls(String path, Json body) {
+        String route = path.substring(path.lastIndexOf('/') + 1);
+        if (!route.equals(Batches.ROUTE)) {
+            boolean isLost = route.equals(losesRepliesOf);
+            lastRequests.put(route, body);
+            return isLost;
+        }
+        List<Json> calls = body.objects("calls");
+        batchSizes.add(calls.size());
+        String lost = losesNextBatchOf.get();
+        boolean isLost = calls.get(0).text("route").endsWith("/" + lost)
+                && losesNextBatchOf.compareAndSet(lost, null);
+        for (Json call : calls) {
+            isLost |= noteCalls(call.text("route"), Json.parse(call.text("body")));
+        }
+        return isLost;
+    }
+
     private void forward(HttpExchange exchange) throws IOException {
         try (exchange) {
             String path = exchange.getRequestURI().getPath();
@@ -66,14 +92,14 @@ final class Relay implements AutoCloseable {
                 request.header(Transport.LEDGER_HEADER, ledger);
             }
             var reply = HTTP.send(request.build(), BodyHandlers.ofString());
-            String route = path.substring(path.lastIndexOf('/') + 1);
-            boolean isLost = route.equals(losesRepliesOf);
-            lastRequests.put(route, Json.parse(new String(body, StandardCharsets.UTF_8)));
-            if (isLost) {
+            if (noteCalls(path, Json.parse(new String(body, StandardCharsets.UTF_8)))) {
                 return;
             }
+            String role = reply.headers().firstValue(Response.ROLE_HEADER).orElse("false");
+            exchange.getResponseHeaders().add(Response.ROLE_HEADER, role);
             if (!dropsLedgerHeader) {
-                exchange.getResponseHeaders().add(Transport.LEDGER_HEADER, Reply.ledgerOf(reply));
+                String named = Response.of(reply).ledger();
+                exchange.getResponseHeaders().add(Transport.LEDGER_HEADER, named);
             }
             exchange.sendResponseHeaders(reply.statusCode(), 0);
             String padded = " ".repeat(paddingBytes) + reply.body();
