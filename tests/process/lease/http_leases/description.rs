@@ -77,5 +77,5 @@ async fn the_answers_fit_the_openapi_file() -> Result<()> {
     command.args(["--checks", "all"]);
     // No schema knows the tokens that were granted, or counts the bytes of an id.
     command.args(["--exclude-checks", "positive_data_acceptance"]);
-    run(&mut command)?.expect(0, &["Tested: 16"]).map(drop)
+    run(&mut command)?.expect(0, &["Tested: 18"]).map(drop)
 }
