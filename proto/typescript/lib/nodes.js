@@ -287,6 +287,7 @@ class Nodes {
     let until = deadline();
     const untilMax = until + (FULL_NODE_TIMEOUTS_MAX - 1) * timeoutMs;
     let wake = () => {};
+    let isFirst = true;
 
     /**
      * A list asks only for the rest of its wait, so that a retry ends within the call's time.
@@ -295,8 +296,10 @@ class Nodes {
      */
     const start = (endpoint, copy) => {
       if (!isList) {
-        // A call that waits for a lease would hold up the others of its batch.
-        const sender = waitMs > 0 ? this.#transport : this.#batches;
+        // A call that waits for a lease would hold up the others of its batch. A retry goes alone,
+        // because a proxy may fail every batch.
+        const sender = waitMs === 0 && isFirst ? this.#batches : this.#transport;
+        isFirst = false;
         return sender.post(endpoint, route, copy, post);
       }
       const restMs = Math.max(0, Math.floor(waitUntil - performance.now()));

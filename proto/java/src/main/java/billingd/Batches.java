@@ -111,7 +111,9 @@ final class Batches {
         Response whole = transport.post(node, ROUTE, ledger.get(), body, bytesMax);
         if (TURNED_AWAY.contains(whole.status())) {
             for (Call call : calls) {
-                Futures.forward(Futures.start(() -> postAlone(call)), call.response());
+                if (!call.response().isDone()) {
+                    Futures.forward(Futures.start(() -> postAlone(call)), call.response());
+                }
             }
             return;
         }

@@ -14,6 +14,7 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ScheduledExecutorService;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 
 /**
@@ -65,7 +66,7 @@ final class Nodes {
         this.timeout = timeout;
         this.ledger = new AtomicReference<>(ledger);
         this.budget = new CopyBudget(endpoints);
-        this.preference = new Preference(endpoints, node -> send(node, Events.ROUTE, noEvents()));
+        this.preference = new Preference(endpoints, node -> send(node, Events.ROUTE, noEvents(), false));
     }
 
     Duration timeout() {
@@ -240,13 +241,15 @@ final class Nodes {
         Deadline copiesFrom = route.equals(DueInvoices.ROUTE)
                 ? Deadline.after(wait.plus(CopyBudget.SILENCE))
                 : Deadline.now();
+        // A retry goes alone, because a proxy may fail every batch.
+        AtomicBoolean isFirst = new AtomicBoolean(true);
         return new Copies(
                 preference.order(),
                 paidFrom,
                 Deadline.part(timeout, 2),
                 wait,
                 copiesFrom,
-                node -> send(node, route, request.nextCopy()));
+                node -> send(node, route, request.nextCopy(), isFirst.getAndSet(false)));
     }
 
     /** A node closes the connection while such a request arrives, so its refusal can get lost. */
@@ -259,9 +262,9 @@ final class Nodes {
     }
 
     /** Cancelling the result hangs up. */
-    private CompletableFuture<Reply> send(URI node, String route, Json fields) {
+    private CompletableFuture<Reply> send(URI node, String route, Json fields, boolean mayShare) {
         Deadline sentAt = Deadline.now();
-        return Futures.map(request(node, route, fields), response -> {
+        return Futures.map(request(node, route, fields, mayShare), response -> {
             if (endpoints.size() == 1 && !response.ledger().isEmpty()) {
                 ledger.compareAndSet(null, response.ledger());
             }
@@ -269,7 +272,7 @@ final class Nodes {
         });
     }
 
-    private CompletableFuture<Response> request(URI node, String route, Json fields) {
+    private CompletableFuture<Response> request(URI node, String route, Json fields, boolean mayShare) {
         String body = fields.toString();
         refuseIfTooLarge(route, body);
         if (route.equals(Events.ROUTE)) {
@@ -277,7 +280,7 @@ final class Nodes {
         }
         boolean isList = route.equals(DueInvoices.ROUTE);
         // A call that waits at the node would hold up the others of its batch.
-        boolean isShort = !isList && fields.number("wait_ms") == 0;
+        boolean isShort = mayShare && !isList && fields.number("wait_ms") == 0;
         if (isShort && body.length() <= Batches.BODY_LENGTH_MAX && takeBatches.contains(node)) {
             return batchesFor(node, route).post(body);
         }
