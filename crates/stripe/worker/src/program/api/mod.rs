@@ -25,7 +25,7 @@ use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
 use axum::response::IntoResponse;
 use billing_access::{Access, LocalUsers, TokenFile};
-use billing_env::loopback_or_insecure;
+use billing_env::{Net, RealNet, loopback_or_insecure};
 use billing_gate::MetadataKey;
 use billing_observe::{HttpServer, probes};
 use billing_rpc::Acceptor;
@@ -169,7 +169,7 @@ impl ApiArgs {
 
 /// Returns this process's user and root, once the system has told the owner of a socket.
 async fn local_users() -> std::io::Result<LocalUsers> {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+    let listener = RealNet.listen("127.0.0.1:0").await?;
     LocalUsers::new(listener.local_addr()?).await
 }
 
