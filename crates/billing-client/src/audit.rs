@@ -29,7 +29,8 @@ struct AuditLogReader {
 impl Client {
     /// Streams the audit records from `from_index` on (0: from the oldest), up to the newest one.
     /// `limit`: how many at most; 0: all. A stream that breaks is reopened after its last record.
-    /// The reader gets an error if no further record arrives within the client's deadline.
+    /// The reader gets an error if no further record arrives within the client's deadline after
+    /// the first break.
     pub fn read_audit_log(
         &self,
         from_index: u64,

@@ -20,7 +20,7 @@ use crate::{
 
 /// A list reads this many histories before it asks how long it will be.
 const HISTORIES_UNASKED_MAX: u64 = 500;
-/// A list with at most this many paid invoices never reads the whole log: a page, and the row that
+/// A list that expects at most this many paid invoices never reads the whole log: a page, and the row that
 /// shows whether there are more.
 const SHORT_LIST_ROWS_MAX: u64 = PAGE_ROWS as u64 + 1;
 /// One history costs about as much as this many records of the log, because the node decodes a
@@ -124,7 +124,7 @@ impl PaymentDates {
 
     async fn paid_rows_expected(&self) -> Result<u64, Problem> {
         let Length { limit, is_narrow } = self.length;
-        if is_narrow {
+        if is_narrow || !self.for_all {
             return Ok(self.paid_rows);
         }
         let counts = self.client.status().await?.invoices;
