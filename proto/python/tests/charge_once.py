@@ -92,7 +92,8 @@ class Outcomes(Charging):
 
     def test_another_amount_taken_needs_a_person(self) -> None:
         self.charge(returning(Charged("pay-more", amount_minor=5000)))
-        self.assert_is_refused(ChargeReason.NEEDS_PERSON)
+        self.assert_is_refused(ChargeReason.PAID)
+        self.assertTrue(self.charge().needs_person)
 
     def test_with_keys_the_next_caller_continues(self) -> None:
         self.charge(self.charges_and_times_out, keys_honoured=86400)
