@@ -211,6 +211,7 @@ class Charge:
         self._request.running.refuse_if_ending()
         prepare_green_threads()
         _running.add(self)
+        self._answered.add_listener(self._turn.wake)
         self._turn.join(self._start_thread)
 
     def _start_thread(self) -> bool:

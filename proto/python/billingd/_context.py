@@ -117,7 +117,10 @@ class LeaseContext:
 
 
 def is_async(function: Callable[..., object]) -> bool:
-    return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(_code_of(function))
+    if inspect.iscoroutinefunction(function):
+        return True
+    code = _code_of(function)
+    return code is not function and inspect.iscoroutinefunction(code)
 
 
 def is_generator(function: Callable[..., object]) -> bool:
@@ -127,6 +130,8 @@ def is_generator(function: Callable[..., object]) -> bool:
 
 def _code_of(function: Callable[..., object]) -> object:
     """The function that runs when a function, a partial or an object with `__call__` is called."""
+    if inspect.isfunction(function):
+        return function
     while isinstance(function, functools.partial):
         function = function.func
     return function if inspect.isroutine(function) else type(function).__call__

@@ -67,6 +67,9 @@ class Flag:
 
     async def wait_async(self, timeout: float = math.inf) -> None:
         """Yields even if the flag is set, so that other tasks run and a cancellation arrives."""
+        if self._is_set:
+            await asyncio.sleep(0)
+            return
         loop = asyncio.get_running_loop()
         asleep = loop.create_future()
 

@@ -109,7 +109,8 @@ class Turn:
         """Takes a place, or joins the queue.
 
         start: begins the call, and returns whether it could. The thread that frees the place calls
-            it, so that no place lies idle while the caller's event loop is blocked.
+            it, so that no place lies idle while the caller's event loop is blocked. If
+            the call has begun, its caller may sleep on until `wake`.
         """
         self._start = start
         if self.lane.take_place(self) and not self._begin():
@@ -117,6 +118,8 @@ class Turn:
 
     def wait(self, stop: Flag) -> None:
         """Returns once the call has a place, its deadline has passed, or `stop` is set."""
+        if self.is_admitted:
+            return
         try:
             stop.add_listener(self._woken.set)
             while self._must_wait():
@@ -126,12 +129,17 @@ class Turn:
 
     async def wait_async(self, stop: Flag) -> None:
         """As `wait`, without blocking the event loop."""
+        if self.is_admitted:
+            return
         try:
             stop.add_listener(self._woken.set)
             while self._must_wait():
                 await self._woken.wait_async(self.until - now())
         finally:
             stop.remove_listener(self._woken.set)
+
+    def wake(self) -> None:
+        self._woken.set()
 
     def check(self) -> None:
         """Ends the wait, and raises `Unavailable` unless the call has got a place in time."""
@@ -155,8 +163,9 @@ class Turn:
         return not self._woken.is_set() and now() < self.until
 
     def _begin(self) -> bool:
-        """Wakes the caller. False: the call does not use its place."""
+        """Begins the call, or wakes the caller. False: the call does not use its place."""
         start = self._start
         has_begun = self.is_admitted and (start is None or start())
-        self._woken.set()
+        if start is None or not has_begun:
+            self._woken.set()
         return has_begun

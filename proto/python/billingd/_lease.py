@@ -7,6 +7,7 @@ leave a lease behind.
 
 import asyncio
 import atexit
+import functools
 import logging
 import math
 import os
@@ -72,7 +73,12 @@ def usable(seconds: float) -> float:
 
 
 def default_holder() -> str:
-    return f"{os.getpid()}@{socket.gethostname()}"
+    return _holder_of(os.getpid())
+
+
+@functools.lru_cache(1)
+def _holder_of(pid: int) -> str:
+    return f"{pid}@{socket.gethostname()}"
 
 
 # The leases whose threads run, here or in the parent of this process.

@@ -12,7 +12,7 @@ from ._values import checked_text
 
 METADATA = "billing-ledger"
 # How the paths of the services for own charges and their events begin.
-_OWN_SERVICES = ("/billing.v1.Own", "/billing.v1.EventService/")
+_OWN_SERVICES = re.compile(r"/billing\.v1\.(Own|EventService/)")
 
 
 class LedgerName:
@@ -42,4 +42,4 @@ class LedgerName:
         return f"this node has the ledger {answered}, and the call is meant for {name}"
 
     def _covers(self, path: str) -> bool:
-        return self.is_setting or any(service in path for service in _OWN_SERVICES)
+        return self.is_setting or _OWN_SERVICES.search(path) is not None

@@ -20,6 +20,8 @@ def checked_id(name: str, value: object) -> str:
 
     Refuses a `float` and a `Decimal`, because 7 and 7.0 would be two invoices.
     """
+    if type(value) is str:  # The checks below take much longer.
+        return value
     if isinstance(value, numbers.Integral) and not isinstance(value, bool):
         return str(int(value))
     if isinstance(value, uuid.UUID):
