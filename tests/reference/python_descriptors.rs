@@ -12,7 +12,7 @@ const PATH: &str = concat!(
     "/proto/python/billingd/descriptors.binpb"
 );
 /// The files whose methods the client calls, and those that they import.
-const API_FILES: [&str; 8] = [
+const API_FILES: [&str; 9] = [
     "google/protobuf/timestamp.proto",
     "billing/v1/types.proto",
     "billing/v1/lease.proto",
@@ -20,6 +20,7 @@ const API_FILES: [&str; 8] = [
     "billing/v1/charge.proto",
     "billing/v1/cluster.proto",
     "billing/v1/own_charge.proto",
+    "billing/v1/own_charge_stream.proto",
     "billing/v1/event.proto",
 ];
 

@@ -18,6 +18,7 @@ import grpc
 from ._connection import Connection, cancelled_call
 from ._ledger import LedgerName
 from ._runtime import may_reuse_threads, now
+from ._stream import open_streams
 
 _READ_FILES_EVERY_S = 1
 # How long a fork waits for calls to end by themselves, and then for the cancelled ones.
@@ -89,15 +90,24 @@ class _Process:
         while self.calls and now() < until:
             time.sleep(_FORK_CHECKS_EVERY_S)
         self._forking_threads.add(threading.get_ident())
-        if _grpc_fork_support() is not None:
-            # If it is on, gRPC pauses the polling threads. If off, it starts none in the child.
-            return
         until = now() + _FORK_CANCELS_S_MAX
-        while self.calls and now() < until:
-            for call in list(self.calls):
-                if call.future is not None:
-                    call.future.cancel()
+        while self._cancel_calls() and now() < until:
             time.sleep(_FORK_CHECKS_EVERY_S)
+
+    def _cancel_calls(self) -> bool:
+        """Ends all that a fork must not meet, also idle streams. Returns whether there was any."""
+        calls = list(self.calls)
+        if _grpc_fork_support() is not None:
+            # If it is on, gRPC pauses its own polling threads. If off, it starts none in the child.
+            # A call without a future may still open a stream.
+            calls = [call for call in calls if call.future is None]
+        streams = list(open_streams)
+        for stream in streams:
+            stream.cancel()
+        for call in calls:
+            if call.future is not None:
+                call.future.cancel()
+        return bool(calls or streams)
 
     def after_fork_in_parent(self) -> None:
         self._forking_threads.discard(threading.get_ident())
@@ -109,6 +119,9 @@ class _Process:
             self.is_grpc_broken |= any(call.has_begun for call in self.calls)
         elif not support:
             self.is_grpc_broken |= bool(self.clients)
+        self.is_grpc_broken |= bool(open_streams)
+        self._inherited.extend(open_streams)
+        open_streams.clear()
         for channels in list(self.clients):
             self._inherited.append(channels._opened)
             channels._opened = None
@@ -193,7 +206,8 @@ class Channels:
     def send(self, node: int, path: str, request: bytes, timeout: float) -> "grpc.Future[bytes]":
         """Begins a call to the endpoint with this index. `ValueError`: the client is closed.
 
-        A fork or a shortage of threads may cancel the call, even after it has reached the node.
+        A fork or a shortage of threads may cancel the call, even after it has reached the node. The
+        caller must cancel a Begin or a Finish after `timeout`.
         """
         if self.closed:
             raise ValueError("the client is closed")

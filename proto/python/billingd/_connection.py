@@ -1,4 +1,6 @@
-"""The gRPC channel to one endpoint, and the thread with which grpcio polls it for answers.
+"""The gRPC channel to one endpoint, and the threads that poll it for answers.
+
+Begin and Finish go on a stream, which has a thread of ours. The other calls share one of grpcio's.
 
 grpcio sends a call, counts it, and then starts that thread, unless it has counted another call. The
 thread exits after the callbacks of the last call. So calls that follow each other would each start
@@ -17,12 +19,15 @@ from typing import Any, cast
 
 import grpc
 
-from ._runtime import THREAD_IDLE_S_MAX
+from ._messages import path_of
+from ._runtime import THREAD_IDLE_S_MAX, can_poll_in_background
+from ._stream import STREAMED_FIELDS, Metadata, Stream, StreamedCall, open_streams
 
 # A blocking call keeps its caller from asking the next node, and cannot be cancelled.
 _BLOCKING_CALL_S_MAX = 2
 # A path names a method and a data folder. Past this limit, the stub unused the longest is dropped.
 _STUBS_KEPT_MAX = 64
+STREAM_THREAD_NAME = "charge stream"
 
 
 class Connection:
@@ -36,11 +41,80 @@ class Connection:
         self._is_closed = False
         # Unlocking it wakes the polling thread, which locks it again.
         self._wake_up = threading.Lock()
+        # By the start of their path and their metadata. So a new token gets a new stream, and the
+        # previous one ends once it is idle.
+        self._streams: dict[tuple[str, Metadata], Stream] = {}
 
     def call(
-        self, path: str, request: bytes, timeout: float, metadata: tuple[tuple[str, str], ...]
+        self, path: str, request: bytes, timeout: float, metadata: Metadata
     ) -> "grpc.Future[bytes]":
-        """Sends the request once. It may have reached the node even if the call is cancelled."""
+        """Sends the request once. It may have reached the node even if the call is cancelled. The
+        caller must cancel the call after `timeout`, because a shared stream has no deadline."""
+        prefix, _service, method = path.rsplit("/", 2)
+        if method not in STREAMED_FIELDS:
+            return self._call_alone(path, request, timeout, metadata)
+        stream = self._streams.get((prefix, metadata))
+        call = stream.send(method, request) if stream else None
+        call = call or self._call_on_new_stream(prefix, method, request, timeout, metadata)
+        return cast("grpc.Future[bytes]", call) if call else cancelled_call()
+
+    def keep_thread(self, call: "grpc.Future[bytes]") -> None:
+        """Lets the polling thread wait for the next call once this one has ended. Add the call's
+        callbacks first, because a later one would run only after that wait.
+
+        The thread waits in a callback, and so outside gRPC, where it does not endanger a fork.
+        """
+        if call in self._open_calls:
+            # Unlike `add_done_callback`, this never runs the function in the caller's thread.
+            cast(grpc.RpcContext, call).add_callback(self._wait_for_call)
+
+    def close(self) -> None:
+        """Leaves the channel open if its thread still cannot start."""
+        with self._lock:
+            self._is_closed = True
+            self._wake_thread()
+            for stream in self._streams.values():
+                stream.cancel()
+            if self._restore_polling():
+                self._channel.close()
+
+    def _call_on_new_stream(
+        self, prefix: str, method: str, request: bytes, timeout: float, metadata: Metadata
+    ) -> StreamedCall | None:
+        if can_poll_in_background():
+            if shared := self._shared_stream(prefix, metadata):
+                return shared.send(method, request)
+            timeout = min(timeout, _BLOCKING_CALL_S_MAX)
+        # The caller polls a stream of its own, so only gRPC can keep the deadline.
+        stream = Stream(self._channel, prefix + path_of("ChargeStream"), metadata, timeout)
+        try:
+            return stream.send(method, request)
+        finally:
+            stream.run(idle_s_max=0)
+
+    def _shared_stream(self, prefix: str, metadata: Metadata) -> Stream | None:
+        """Opens the stream, unless another caller just has. `None`: its thread cannot start."""
+        with self._lock:
+            self._streams = {key: one for key, one in self._streams.items() if not one.is_ended}
+            if stream := self._streams.get((prefix, metadata)):
+                return stream
+            stream = Stream(self._channel, prefix + path_of("ChargeStream"), metadata, None)
+            try:
+                run = functools.partial(stream.run, THREAD_IDLE_S_MAX)
+                threading.Thread(target=run, name=STREAM_THREAD_NAME, daemon=True).start()
+            except RuntimeError:
+                stream.run(idle_s_max=0)
+                return None
+            except BaseException:  # After Ctrl-C, the thread may run or not.
+                stream.cancel()
+                open_streams.discard(stream)
+                raise
+            self._streams[prefix, metadata] = stream
+            return stream
+
+    def _call_alone(
+        self, path: str, request: bytes, timeout: float, metadata: Metadata
+    ) -> "grpc.Future[bytes]":
         stub: Any = self._stub(path)
         with self._lock:
             if self._restore_polling():
@@ -58,24 +132,6 @@ class Connection:
         except grpc.RpcError as error:
             finished = error
         return cast("grpc.Future[bytes]", finished)
-
-    def keep_thread(self, call: "grpc.Future[bytes]") -> None:
-        """Lets the polling thread wait for the next call once this one has ended. Add the call's
-        callbacks first, because a later one would run only after that wait.
-
-        The thread waits in a callback, and so outside gRPC, where it does not endanger a fork.
-        """
-        if call in self._open_calls:
-            # Unlike `add_done_callback`, this never runs the function in the caller's thread.
-            cast(grpc.RpcContext, call).add_callback(self._wait_for_call)
-
-    def close(self) -> None:
-        """Leaves the channel open if its thread still cannot start."""
-        with self._lock:
-            self._is_closed = True
-            self._wake_thread()
-            if self._restore_polling():
-                self._channel.close()
 
     def _wait_for_call(self) -> None:
         while not self._open_calls and not self._is_closed:

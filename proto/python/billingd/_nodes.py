@@ -1,4 +1,4 @@
-"""Sends a request to the given nodes until one answers. Never follows the address of a leader.
+"""Sends a request to the given nodes until one answers. Never calls another address.
 
 Every node forwards to the leader, and every request here is safe to repeat. So a slow node is not
 given up: the next node gets a copy if `_copies.py` allows one, and the first answer counts.
@@ -25,10 +25,12 @@ from ._copies import COPY_AFTER_SILENCE_S, CopyBudget
 from ._errors import CursorGone, HeldByOther, Refused, Unavailable
 from ._flag import Flag
 from ._lanes import Lanes, Turn
+from ._leader import FirstNode
 from ._ledger import METADATA
 from ._messages import CLASSES, error_detail, error_reason, path_of, request_class, response_class
 from ._outcomes import state_from_wire
 from ._runtime import now
+from ._stream import ENVELOPE_BYTES_MAX, StreamedCall
 
 # The release of version 0.8. A cluster must use it before it gets any other call than GetStatus.
 _RELEASE_MIN = 8
@@ -37,7 +39,8 @@ _NEEDS_UPGRADE = (
     "This client needs version 0.8 or later"
 )
 # A node fails a larger request without a refusal, so the call would repeat it until its time-out.
-_REQUEST_BYTES_MAX = 512 * 1024
+# It would also end the stream of the other calls.
+_REQUEST_BYTES_MAX = 512 * 1024 - ENVELOPE_BYTES_MAX
 _NEXT_NODE_AFTER_FAILURE_S = 0.05
 # The pause before a node is asked again that has turned the client away.
 SAME_NODE_AFTER_DENIAL_S = 0.5
@@ -88,13 +91,16 @@ class _Kind(enum.Enum):
     DOWN = enum.auto()
 
 
-class _Reply(NamedTuple):
+@dataclass(slots=True)
+class _Reply:
     kind: _Kind
     reason: str = ""
     message: str = ""
     response: bytes = b""
     folder: str = ""
     ledger: str = ""
+    leader_address: str = ""
+    """Empty unless another node leads."""
     details: bytes = b""
     is_full: bool = False
     sent_at: float = 0
@@ -129,7 +135,7 @@ class Nodes:
         self.endpoints = channels.endpoints
         self._channels = channels
         self._majority = len(self.endpoints) // 2 + 1
-        self._answered_last = 0
+        self._first = FirstNode(channels)
         # The id of a data folder of the cluster. None: the next call must choose and check one.
         self._folder: str | None = None
         self._traffic = _Traffic(len(self.endpoints))
@@ -226,6 +232,8 @@ class Nodes:
             reply = self._first_answer(call, folder if len(self.endpoints) > 1 else "", until)
             if reply.kind is _Kind.ANSWERED:
                 self._folder = reply.folder or folder
+                if reply.leader_address:
+                    self._first.seek_leader(reply.leader_address, _prefix(self._folder))
                 return response_class(call.method).FromString(reply.response), reply.sent_at
             self._folder = None  # Most endpoints have new folders, as after a restore.
 
@@ -239,7 +247,7 @@ class Nodes:
                 return folder
             replies: dict[int, _Reply] = {}
             end = now() + min(_OBJECT_WITHIN_S, (until - now()) / 2)
-            with closing(self._replies(status, folder, end)) as arriving:
+            with closing(self._replies(status, folder, self._first.index, end)) as arriving:
                 for node, reply in arriving:
                     replies[node] = reply
                     if len(_nodes_with(_Kind.ANSWERED, replies)) >= self._majority:
@@ -249,7 +257,7 @@ class Nodes:
             objectors = _nodes_with(_Kind.FOREIGN, replies) or objectors
             if not objectors:
                 return folder
-            self._answered_last = objectors[0]
+            self._first.index = objectors[0]
             if until - now() < _OBJECT_WITHIN_S:
                 listed = ", ".join(self.endpoints[node] for node in objectors)
                 raise Unavailable(f"{listed}: of another cluster than the other endpoints")
@@ -261,14 +269,16 @@ class Nodes:
         A denial counts only when no other node is left that may serve the call.
         """
         replies: dict[int, _Reply] = {}
-        with closing(self._replies(call, folder, until)) as arriving:
+        first = self._first.index
+        with closing(self._replies(call, folder, first, until)) as arriving:
             for node, reply in arriving:
                 replies[node] = reply
+                # An answer of the first node changes nothing: the leader may have been found since.
+                if node != first and reply.kind in (_Kind.ANSWERED, _Kind.REFUSED):
+                    self._first.index = node
                 if reply.kind is _Kind.ANSWERED:
-                    self._answered_last = node
                     return reply
                 if reply.kind is _Kind.REFUSED:
-                    self._answered_last = node
                     raise _refusal(reply)
                 if len(_nodes_with(_Kind.FOREIGN, replies)) >= self._majority:
                     return reply
@@ -286,12 +296,11 @@ class Nodes:
         raise Unavailable("; ".join(f"{endpoint}: {why}" for endpoint, why in ordered))
 
     def _replies(
-        self, call: _Call, folder: str, until: float
+        self, call: _Call, folder: str, first: int, until: float
     ) -> Generator[tuple[int, _Reply], None, None]:
         """Sends copies to the nodes in turn until `until`, and yields each node's replies."""
         count = len(self.endpoints)
-        prefix = f"/cluster-of/{folder}" if folder else ""
-        path = prefix + path_of(call.method)
+        path = _prefix(folder) + path_of(call.method)
         traffic = self._own_traffic()
         copies: dict[int, grpc.Future[bytes]] = {}
         # At most one entry for each copy, and those from `wake`.
@@ -299,7 +308,7 @@ class Nodes:
         wake = partial(finished.put, None)
         sent_at = [0.0] * count
         pauses = _Pauses(count)
-        first, send_at = self._answered_last, now()
+        send_at = now()
         wait = call.wait_for_room
         timeout = until - now()
         until_max = now() + timeout * _FULL_NODE_TIMEOUTS_MAX
@@ -316,8 +325,11 @@ class Nodes:
             self._channels.keep_thread(node, copies[node])
 
         def idle_node() -> int | None:
-            nodes = ((first + step) % count for step in range(count))
-            return next((one for one in nodes if one not in copies and pauses.is_over(one)), None)
+            for step in range(count):
+                node = (first + step) % count
+                if node not in copies and pauses.is_over(node):
+                    return node
+            return None
 
         try:
             call.stop.add_listener(wake)
@@ -361,7 +373,9 @@ class Nodes:
                 pauses.note(node, reply)
                 follows_silence = False
                 send_at = min(send_at, now() + _NEXT_NODE_AFTER_FAILURE_S)
-                yield node, reply._replace(sent_at=sent_at[node], at=now())
+                reply.sent_at = sent_at[node]
+                reply.at = now()
+                yield node, reply
         finally:
             call.stop.remove_listener(wake)
             traffic.budget.forget(wake)
@@ -394,6 +408,10 @@ class _Pauses:
         elif reply.is_full:
             self._until[node] = now() + self._back_off[node] * _jitter.uniform(0.5, 1)
             self._back_off[node] = min(2 * self._back_off[node], _FULL_NODE_PAUSE_S_MAX)
+
+
+def _prefix(folder: str) -> str:
+    return f"/cluster-of/{folder}" if folder else ""
 
 
 def _checked(request: bytes) -> bytes:
@@ -460,6 +478,7 @@ def _reply(copy: Any, has_folder: bool) -> _Reply:
             response=copy.result(),
             folder=metadata.get("billing-folder-id", ""),
             ledger=metadata.get(METADATA, ""),
+            leader_address=_leader_elsewhere(copy, metadata),
         )
     code = status.name
     message = copy.details() or code
@@ -475,3 +494,13 @@ def _reply(copy: Any, has_folder: bool) -> _Reply:
     ledger = metadata.get(METADATA, "")
     is_full = status is grpc.StatusCode.RESOURCE_EXHAUSTED
     return _Reply(kind, reason or code, message, ledger=ledger, details=details, is_full=is_full)
+
+
+def _leader_elsewhere(copy: object, metadata: dict[str, str]) -> str:
+    """The leader's address, if another node leads than the one that has answered."""
+    if isinstance(copy, StreamedCall):  # Its metadata is as old as its stream.
+        return copy.leader_address
+    node_id = metadata.get("billing-folder-id", "").partition("-")[0]
+    if node_id == metadata.get("billing-leader-id"):
+        return ""
+    return metadata.get("billing-leader-address", "")

@@ -55,6 +55,12 @@ def may_reuse_threads() -> bool:
     return not is_green and not sys.is_finalizing()
 
 
+def can_poll_in_background() -> bool:
+    """False under eventlet, where a wait for gRPC blocks all green threads, and once Python is
+    finalizing."""
+    return not _eventlet_has_patched_threads() and not sys.is_finalizing()
+
+
 def _eventlet_has_patched_threads() -> bool:
     patcher = sys.modules.get("eventlet.patcher")
     return patcher is not None and bool(patcher.is_monkey_patched("thread"))

@@ -109,7 +109,7 @@ class Copies(Bursts):
         self.assert_all_paid(charges)
 
     def test_one_copy_frees_all_calls_that_wait_for_a_frozen_node(self) -> None:
-        self.client._nodes._answered_last = 0
+        self.client._nodes._first.index = 0
         self.is_frozen = lambda node, method: node == 0
         budget = self.client._nodes._traffic.budget
         # The budget is empty, and gains nothing before the test's patience ends.
@@ -148,7 +148,7 @@ class Lanes(Bursts):
     def fill_the_lane(self) -> list[futures.Future[billingd.ChargeResult]]:
         """Returns the open calls. They stay open until `is_frozen` changes."""
         self.is_frozen = lambda node, method: method == "Begin" and node == 0
-        self.client._nodes._answered_last = 0
+        self.client._nodes._first.index = 0
         self.enterContext(mock.patch("billingd._nodes.CopyBudget.take_copy", self.refuse_copy))
         self.may_copy = threading.Event()
         self.addCleanup(self.may_copy.set)

@@ -1,5 +1,6 @@
 """What the tests of `charge_once` share: an invoice, a provider, and a lossy network."""
 
+import threading
 import unittest
 import uuid
 from collections.abc import Callable, Iterator
@@ -126,7 +127,10 @@ def network(
     def send_copy(node: int, path: str, request: bytes, timeout: float) -> Any:
         def deliver() -> Any:
             call = send(node, path, request, timeout)
-            call.exception()
+            ended = threading.Event()
+            call.add_done_callback(lambda _: ended.set())
+            if not ended.wait(timeout):
+                call.cancel()
             return call
 
         if not path.endswith(f"/{method}"):

@@ -52,7 +52,8 @@ class Reuse(Charging):
         self.assertTrue(result.is_paid)
 
     def assert_are_few(self, threads: list[threading.Thread]) -> None:
-        """Two are needed. One more starts if a call ends before it is told to keep its thread."""
+        """Four are needed: one for the charges, one for plain calls, and one for each stream. The
+        first stream does not know the ledger's name yet."""
         self.assertLess(len(threads), CHARGES / 2)
 
     def test_a_run_of_charges_starts_no_thread_for_each(self) -> None:

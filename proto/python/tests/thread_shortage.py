@@ -12,13 +12,14 @@ from unittest import mock
 
 import billingd
 from billingd import Outcome, Permission
+from billingd._connection import STREAM_THREAD_NAME
 from charging import DEBT, Charging, is_listed
 from support import ENDPOINTS, PATIENCE, force_release, wait_until
 
 
 def is_of_grpc(thread: threading.Thread) -> bool:
-    """The client and the pools name their threads, and gRPC does not."""
-    return thread.name.startswith("Thread-")
+    """Whether it polls gRPC. The client and the pools name their threads, and gRPC does not."""
+    return thread.name.startswith("Thread-") or thread.name == STREAM_THREAD_NAME
 
 
 @contextmanager

@@ -5,8 +5,10 @@ import shutil
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from unittest import mock
 
 import billingd
+from charging import DEBT, Provider
 from support import ENDPOINTS, PATIENCE, billingctl, wait_until
 
 NODES = ENDPOINTS.split(",")
@@ -28,8 +30,8 @@ def distribute(token: str, numbers: list[int]) -> None:
     wait_until(lambda: all(is_accepted(NODES[one - 1], token) for one in numbers))
 
 
-def create_token(name: str, numbers: list[int]) -> str:
-    token = billingctl("token", "create", "--hashes=hashes", f"--name={name}", "--roles=worker")
+def create_token(name: str, numbers: list[int], role: str = "worker") -> str:
+    token = billingctl("token", "create", "--hashes=hashes", f"--name={name}", f"--roles={role}")
     distribute(token, numbers)
     return token
 
@@ -69,6 +71,34 @@ class Tokens(unittest.TestCase):
             wait_until(lambda: lease.remaining < 13)  # The nodes have denied a renewal.
             file.write_text(new)
             wait_until(lambda: lease.lost or lease.remaining > 13)
+
+    def test_charges_follow_a_replaced_and_a_revoked_token_despite_an_open_stream(self) -> None:
+        def charge(invoice_id: str) -> bool:
+            return client.charge_once(invoice_id, **DEBT, send=provider.charge).is_paid
+
+        def is_denied() -> bool:
+            try:
+                return not charge("first")
+            except billingd.Refused as refused:
+                return refused.reason == "UNAUTHENTICATED"
+
+        provider = Provider()
+        file = Path("charger.token")
+        file.write_text(create_token("till", [1, 2, 3], "charger"))
+        self.enterContext(mock.patch("billingd._connection.THREAD_IDLE_S_MAX", 5 * PATIENCE))
+        with billingd.Client(NODES, token_file=file, timeout=PATIENCE) as client:
+            self.assertTrue(charge("first"))
+            file.write_text("wrong")
+            wait_until(is_denied)
+            file.write_text(create_token("spare", [1, 2, 3], "charger"))
+            wait_until(lambda: not is_denied())
+            billingctl("token", "revoke", "--hashes=hashes", "--name=spare")
+            new = create_token("spare", [1, 2, 3], "charger")
+            self.assertTrue(is_denied())
+            file.write_text(new)
+            wait_until(lambda: not is_denied())
+            self.assertTrue(charge("second"))
+        self.assertEqual(len(provider.payments), 2)
 
 
 unittest.main()

@@ -149,6 +149,22 @@ async fn more_callers_wait_their_turn_and_send_few_copies() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs Python"]
+async fn calls_share_a_stream_and_outlast_it() -> Result<()> {
+    passes_with_one_node("streams.py").await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn the_client_prefers_the_leader_among_its_endpoints() -> Result<()> {
+    let Some(python) = python_running("leader.py") else {
+        return Ok(());
+    };
+    let (_folder, mut cluster) = start_cluster(3, &[]).await?;
+    passes(python, &mut cluster).await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
 async fn a_burst_runs_no_more_than_max_sends_at_once() -> Result<()> {
     passes_with_one_node("max_sends.py").await
 }
