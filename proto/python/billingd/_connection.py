@@ -53,7 +53,8 @@ class Connection:
         prefix, _service, method = path.rsplit("/", 2)
         if method not in STREAMED_FIELDS:
             return self._call_alone(path, request, timeout, metadata)
-        stream = self._streams.get((prefix, metadata))
+        # Once Python is finalizing, no thread reads the responses of a shared stream.
+        stream = self._streams.get((prefix, metadata)) if can_poll_in_background() else None
         call = stream.send(method, request) if stream else None
         call = call or self._call_on_new_stream(prefix, method, request, timeout, metadata)
         return cast("grpc.Future[bytes]", call) if call else cancelled_call()

@@ -41,6 +41,8 @@ class FirstNode:
             for node in others:
                 status = self._channels.send(node, path, b"", _SEARCH_EVERY_S)
                 status.add_done_callback(partial(self._take_status, node, leader_address))
+        # Without a thread, those calls have blocked, and the next answer must not begin a search.
+        self._search_at = now() + _SEARCH_EVERY_S
 
     def _take_status(self, node: int, leader_address: str, call: Any) -> None:
         """Compares the address too, because a leader that is cut off may not know its successor."""

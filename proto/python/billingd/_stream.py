@@ -146,7 +146,10 @@ class Stream:
         self._events_due = len(batches)
         self._events_lock = threading.Lock()
         deadline = None if timeout is None else time.time() + timeout
-        self._call = channel._channel.segregated_call(
+        # Tracing libraries wrap the channel, once for each interceptor.
+        while not hasattr(channel, "segregated_call"):
+            channel = channel._channel
+        self._call = channel.segregated_call(
             _core.PropagationConstants.GRPC_PROPAGATE_DEFAULTS,
             path.encode(),
             None,  # The channel's host.

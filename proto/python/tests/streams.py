@@ -9,9 +9,11 @@ import unittest
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 from unittest import mock
 
 import billingd
+import grpc
 from billingd._lanes import BEGINS_OPEN_MAX
 from billingd._messages import CLASSES
 from billingd._nodes import _REQUEST_BYTES_MAX
@@ -60,6 +62,13 @@ class Relay:
             while data := source.recv(1 << 16):
                 if not (is_reply and self.drops_replies):
                     target.sendall(data)
+
+
+class PassOn(grpc.UnaryUnaryClientInterceptor):
+    def intercept_unary_unary(
+        self, continuation: Any, client_call_details: Any, request: Any
+    ) -> Any:
+        return continuation(client_call_details, request)
 
 
 class Streams(Charging):
@@ -121,6 +130,24 @@ class Sharing(Streams):
         with mock.patch("billingd._connection.THREAD_IDLE_S_MAX", 0.001):
             self.assert_paid_once(self.start_crowd())
         wait_until(lambda: not open_streams)
+
+    def test_a_call_that_meets_an_ended_stream_takes_a_new_one(self) -> None:
+        self.connect(ENDPOINTS)
+        (ended,) = open_streams
+        ended.cancel()
+        self.assert_paid_once(self.start_crowd())
+        self.assertLess({ended}, self.used_streams())
+
+    def test_a_channel_with_interceptors_has_a_stream_too(self) -> None:
+        plain = grpc.insecure_channel
+
+        def intercepted(*args: Any, **kwargs: Any) -> grpc.Channel:
+            return grpc.intercept_channel(plain(*args, **kwargs), PassOn(), PassOn())
+
+        with mock.patch("grpc.insecure_channel", side_effect=intercepted) as opened:
+            self.connect(ENDPOINTS)
+            self.assert_paid_once(self.start_crowd())
+        opened.assert_called()
 
 
 class Faults(Streams):
