@@ -16,7 +16,7 @@ use super::searches::{SearchPermit, Searches};
 
 /// Archived records that a search without an index reads at a time.
 const NAMES_PER_CALL: usize = 1_000;
-/// Archived invoices that a list decodes while no log entry is applied.
+/// Invoices that a list decodes while the node applies no log entry, and answers no ping.
 const SHOWN_AT_ONCE: usize = 256;
 
 /// Reads the invoices from memory or from the archive, in the order of `ids`. Leaves out unknown
@@ -83,15 +83,18 @@ pub async fn list<F: ListFilter>(
     let mut stale_ok = wanted.stale_ok;
     let mut keys = filter.index_keys();
     let mut permit = None;
+    let mut first_index = None;
     loop {
         let left = wanted.rows - found.len();
+        let step = left.min(SHOWN_AT_ONCE);
         // The memory comes first: an invoice that leaves it meanwhile is then found on the disk.
         let read = backend
             .read(stale_ok, |ledger| {
-                let live = filter.page(&backend.node, ledger, after.as_ref(), left);
+                let live = filter.page(&backend.node, ledger, after.as_ref(), step);
                 (live, ledger.archive_last())
             })
             .await?;
+        let applied_index = *first_index.get_or_insert(read.applied_index);
         let (mut page, last) = read.value;
         if last > 0 && filter.needs_archive() {
             let lags = !keys.is_empty() && {
@@ -105,7 +108,7 @@ pub async fn list<F: ListFilter>(
             if permit.is_none() && (lags || filter.is_slow()) {
                 permit = Some(searches.admit().await);
             }
-            let max = permit.as_ref().map_or(left, |_| NAMES_PER_CALL);
+            let max = permit.as_ref().map_or(step, |_| NAMES_PER_CALL);
             let ids = archived_ids(backend, &keys, filter.status(), after.as_ref(), max).await?;
             add_archived(backend, &filter, ids, &mut page).await?;
         }
@@ -119,7 +122,7 @@ pub async fn list<F: ListFilter>(
             let more_after = after;
             return Ok(Read {
                 value: ScanPage { rows, more_after },
-                applied_index: read.applied_index,
+                applied_index,
             });
         }
         // After a linearizable read, this node has everything that the further reads need.

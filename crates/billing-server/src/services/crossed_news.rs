@@ -16,23 +16,37 @@ use super::failures::disk_failed;
 /// One name seldom has more invoices, and one of them is enough to tell a person.
 const INVOICES_PER_NAME_MAX: usize = 4;
 
+/// The invoice that news names.
+struct NamedInvoice {
+    ledger_id: LedgerId,
+    /// Empty for an unknown invoice.
+    listing: Arc<Listing>,
+    is_archived: bool,
+}
+
 impl Backend {
     /// Lists the invoices of crossed news. Call it before the news is recorded: the named invoice
     /// then has the payment's id too, and a repeat would find nothing.
     pub(super) async fn note_crossed_news(&self, news: &ReportPayment) -> Result<(), Status> {
-        let Some((ledger_id, listing)) = self.listing_of(&news.invoice).await? else {
+        let Some(named) = self.named_invoice(&news.invoice).await? else {
             return Ok(());
         };
         // The usual webhook names what its invoice has, and needs no index.
         let unknown: Vec<_> = names_in(news)
-            .filter(|name| !listing.has_name(&ledger_id, &news.invoice, name))
+            .filter(|name| {
+                !named
+                    .listing
+                    .has_name(&named.ledger_id, &news.invoice, name)
+            })
             .collect();
         if unknown.is_empty() {
             return Ok(());
         }
-        // The ledger asks about such a success itself, unless that waits for its invoice.
-        let is_asked =
-            matches!(news.status, PaymentStatus::Succeeded { .. }) && listing.customer().is_some();
+        // The ledger asks about such a success itself, unless that waits for its invoice. An archived
+        // invoice may have had the payment first, without its id, and then only the other is asked.
+        let is_asked = matches!(news.status, PaymentStatus::Succeeded { .. })
+            && named.listing.customer().is_some()
+            && !named.is_archived;
         for other in self.other_invoices_with(unknown, &news.invoice).await? {
             self.note(&other, news, &news.invoice).await?;
             if !is_asked {
@@ -57,9 +71,8 @@ impl Backend {
         Ok(())
     }
 
-    /// Returns the ledger's id, and the invoice's listing from the memory or the archive. An unknown
-    /// invoice has an empty one. None: the ledger cannot note crossed news yet.
-    async fn listing_of(&self, id: &InvoiceId) -> Result<Option<(LedgerId, Arc<Listing>)>, Status> {
+    /// Reads the invoice from the memory or the archive. None: the ledger cannot note crossed news yet.
+    async fn named_invoice(&self, id: &InvoiceId) -> Result<Option<NamedInvoice>, Status> {
         let look = |ledger: &Ledger| {
             let is_upgraded = ledger.release_in_use() >= PLAIN_SUM;
             let ledger_id = ledger.ledger_id().filter(|_| is_upgraded)?.clone();
@@ -74,7 +87,11 @@ impl Backend {
                 listing = ArchivedInvoice::listing(&found.record).map(|(.., found)| found.into());
             }
         }
-        Ok(Some((ledger_id, listing.unwrap_or_default())))
+        Ok(Some(NamedInvoice {
+            ledger_id,
+            listing: listing.unwrap_or_default(),
+            is_archived: archived.is_some(),
+        }))
     }
 
     /// Returns the invoices that have one of these names in place of the `named` one.

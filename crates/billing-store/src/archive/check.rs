@@ -3,8 +3,9 @@
 use redb::{ReadTransaction, ReadableTable, TableDefinition};
 
 use super::health::ArchiveStage;
-use super::index::{IndexProgress, SUMS};
+use super::index::SUMS;
 use super::names::{NAMES, NAMES_BY_KEY};
+use super::progress::IndexProgress;
 use super::{Archive, ArchiveTable, open, position_in};
 use crate::StoreError;
 

@@ -12,10 +12,10 @@ use redb::{ReadTransaction, ReadableTable, TableDefinition, WriteTransaction};
 
 use super::health::ArchiveStage;
 use super::names::{self, Destination, NAMES_BY_KEY};
-use super::segment::{OpenSegment, StoredIndex};
+use super::progress::{INDEXED, IndexProgress};
+use super::segment::{ArchiveSum, OpenSegment, StoredIndex};
 use super::{
-    AUDIT, Archive, ArchivePosition, ArchiveRow, ArchiveTable, INVOICES, PositionTable, open,
-    position_in,
+    AUDIT, Archive, ArchivePosition, ArchiveRow, ArchiveTable, INVOICES, open, position_in,
 };
 use crate::StoreError;
 use crate::codec::{self, KIND_ARCHIVED};
@@ -33,21 +33,8 @@ const OLDER_BYTES_PER_MERGE: usize = 4 * 1024 * 1024;
 /// The keys of a row have under half of its size.
 const ROW_BYTES_PER_KEY_BYTE: usize = 2;
 
-/// The [`ArchiveSum`] of each name in [`IndexFields::amounts`]. See [`INDEXED_INVOICES`].
+/// The [`ArchiveSum`] of each name in [`IndexFields::amounts`]. See `INDEXED_INVOICES` in `progress.rs`.
 pub(super) const SUMS: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("sums 3");
-/// The last row of each table that [`NAMES_BY_KEY`] and [`SUMS`] include.
-pub(super) const INDEXED: PositionTable = TableDefinition::new("indexed");
-/// The key of the invoices in [`INDEXED`]. A release that derives more keys or other amounts takes
-/// a new key here and a new name for [`SUMS`], and so indexes all invoices again. Versions 0.3 and
-/// 0.4 have the key 0 and the table `sums`, and 0.5 has 3 and `sums 2`. They stay, so those versions
-/// can continue their index.
-const INDEXED_INVOICES: u8 = 4;
-/// The key of the invoices in [`INDEXED`] for [`Archive::start_second_index`]. Version 0.8 has the
-/// key 5, and derives fewer names.
-const INDEXED_SECOND: u8 = 6;
-
-/// The key of the audit rows in [`INDEXED`].
-const INDEXED_AUDIT: u8 = 1;
 
 /// The fields that the index takes from one row.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -90,57 +77,12 @@ pub type DeriveIndexFields = fn(ArchiveTable, &[u8]) -> Option<IndexFields>;
 /// Like [`DeriveIndexFields`], for [`Archive::start_second_index`].
 pub(super) type DeriveSecondFields = Box<dyn Fn(&[u8]) -> Option<IndexFields> + Send + Sync>;
 
-/// The number and the total of the amounts with one name, over all indexed rows.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct ArchiveSum {
-    pub count: u64,
-    pub amount: u128,
-}
-
-impl ArchiveSum {
-    fn add(&mut self, other: ArchiveSum) {
-        self.count += other.count;
-        self.amount += other.amount;
-    }
-}
-
 /// All sums at one moment.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ArchiveSums {
     /// They include the invoices up to this number.
     pub last: u64,
     pub by_name: Vec<(Vec<u8>, ArchiveSum)>,
-}
-
-/// The numbers of the last rows that the index has.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct IndexProgress {
-    invoices: u64,
-    /// The invoices again, for [`Archive::start_second_index`].
-    second: u64,
-    audit: u64,
-}
-
-impl IndexProgress {
-    fn read(stored: &impl ReadableTable<u8, u64>) -> Result<IndexProgress, redb::Error> {
-        let last = |key| {
-            stored
-                .get(key)
-                .map(|last| last.map_or(0, |last| last.value()))
-        };
-        Ok(IndexProgress {
-            invoices: last(INDEXED_INVOICES)?,
-            second: last(INDEXED_SECOND)?,
-            audit: last(INDEXED_AUDIT)?,
-        })
-    }
-
-    pub fn stored_in(transaction: &ReadTransaction) -> Result<IndexProgress, redb::Error> {
-        match open(transaction, INDEXED)? {
-            Some(stored) => IndexProgress::read(&stored),
-            None => Ok(IndexProgress::default()),
-        }
-    }
 }
 
 /// One extension of the open segment.
@@ -347,9 +289,7 @@ impl Archive {
         if self.stored_index(IndexProgress::read(&indexed)?) != segment.after {
             return Ok(());
         }
-        indexed.insert(INDEXED_INVOICES, segment.progress.invoices)?;
-        indexed.insert(INDEXED_SECOND, segment.progress.second)?;
-        indexed.insert(INDEXED_AUDIT, segment.progress.audit)?;
+        segment.progress.store(&mut indexed)?;
         NAMES_BY_KEY.insert(transaction, self.destination(), &segment.entries())?;
         let mut stored = transaction.open_table(SUMS)?;
         for (name, added) in &segment.sums {

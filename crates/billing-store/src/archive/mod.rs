@@ -19,6 +19,7 @@ mod filters;
 pub(crate) mod health;
 mod index;
 mod names;
+mod progress;
 mod records;
 mod repair;
 mod runs;
@@ -53,8 +54,9 @@ use crate::codec::{self, FolderSeed};
 use crate::file_system::durable_files::FileLock;
 
 pub use check::ArchiveCheckCursor;
-pub use index::{ArchiveSum, ArchiveSums, DeriveIndexFields, IndexFields, KnownFields};
+pub use index::{ArchiveSums, DeriveIndexFields, IndexFields, KnownFields};
 pub use search::{ArchivedNames, IndexEntry};
+pub use segment::ArchiveSum;
 
 /// Audit records that are kept. Older ones are removed, 1,024 at a time.
 pub const AUDIT_KEPT_MAX: u64 = 100_000_000;

@@ -7,13 +7,27 @@ use std::sync::Arc;
 use bytes::Bytes;
 use itertools::Itertools;
 
-use super::index::{ArchiveSum, IndexProgress};
+use super::progress::IndexProgress;
 
 /// The entries of smaller writes are sorted together, so that a search has few batches to read.
 const BATCH_ENTRIES_MIN: usize = 4_096;
 
 /// The sorted entries of one or several writes.
 pub(super) type Batch = Arc<[Bytes]>;
+
+/// The number and the total of the amounts with one name, over all indexed rows.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ArchiveSum {
+    pub count: u64,
+    pub amount: u128,
+}
+
+impl ArchiveSum {
+    pub(super) fn add(&mut self, other: ArchiveSum) {
+        self.count += other.count;
+        self.amount += other.amount;
+    }
+}
 
 /// The stored index that a segment continues.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]

@@ -5,7 +5,7 @@ mod segments;
 
 use std::fs;
 
-use super::index::INDEXED;
+use super::progress::INDEXED;
 use super::*;
 
 /// Without a cache, so that each read meets the file as it is. Each write seals a segment.

@@ -6,8 +6,9 @@
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
-use billing_types::{FencingToken, InvoiceId, InvoiceStatus};
+use billing_types::{FencingToken, InvoiceId, InvoiceStatus, Reference};
 
+use super::derive_listing::payment_ids;
 use super::listing::Listing;
 use super::packed::{PackedFields, unpack};
 use crate::ledger::record::{IndexEntries, Invoice};
@@ -179,6 +180,19 @@ impl InvoiceTable {
             Record::Plain(invoice) => invoice.listing(),
             Record::Packed(packed) => Arc::clone(&packed.listing),
         })
+    }
+
+    /// Returns the ids of the invoice's money, as its listing has them. Derives no listing.
+    pub fn payment_ids(&self, id: &InvoiceId) -> impl Iterator<Item = &Reference> + use<'_> {
+        let (plain, packed) = match self.0.get(id) {
+            Some(Record::Plain(invoice)) => (Some(payment_ids(invoice)), None),
+            Some(Record::Packed(packed)) => (None, Some(&packed.listing.references)),
+            None => (None, None),
+        };
+        plain
+            .into_iter()
+            .flatten()
+            .chain(packed.into_iter().flatten())
     }
 
     pub(super) fn record(&self, id: &InvoiceId) -> Option<&Record> {

@@ -8,8 +8,6 @@ use std::sync::{Arc, OnceLock};
 use billing_types::limits::SETTLED_KEPT_MAX;
 use billing_types::{InvoiceId, LedgerId, Reference};
 
-use super::derive_listing::payment_ids;
-use super::invoice_table::Record;
 use super::listing::{Listing, SearchKey};
 use super::listings::Listings;
 use crate::ledger::Ledger;
@@ -147,14 +145,11 @@ impl Ledger {
             );
         }
         for Outdated { id: invoice, .. } in search.outdated.values() {
-            let wanted = |id: &Reference| ids.contains(id).then(|| (id.clone(), invoice.clone()));
-            match self.invoices.record(invoice) {
-                Some(Record::Plain(plain)) => found.extend(payment_ids(plain).filter_map(wanted)),
-                Some(Record::Packed(packed)) => {
-                    found.extend(packed.listing.references.iter().filter_map(wanted));
-                }
-                None => {}
-            }
+            let wanted = self
+                .invoices
+                .payment_ids(invoice)
+                .filter(|id| ids.contains(id));
+            found.extend(wanted.map(|id| (id.clone(), invoice.clone())));
         }
         found
     }

@@ -1,8 +1,7 @@
 //! The search keys are made when a read needs them, and no reader can tell.
 
-use rand::{RngExt, SeedableRng, rngs::StdRng};
-
 use super::*;
+use crate::table::hash_bytes;
 
 /// Pays the invoice with the transfer `by-ID`.
 fn pay(invoice: &str) -> Command {
@@ -13,20 +12,22 @@ fn pay(invoice: &str) -> Command {
 
 #[test]
 fn searches_are_right_whenever_a_ledger_or_its_copy_is_read() {
-    let mut random = StdRng::seed_from_u64(1);
     let mut ledger = with_balances();
     ledger.archive.totals.kept = 3;
     let mut copy = ledger.clone();
     let mut open = Vec::new();
-    for step in 0..300 {
-        let command = if open.is_empty() || random.random_bool(0.5) {
+    for step in 0..400 {
+        let draw = |what: &str, end: usize| {
+            hash_bytes(format!("{what} of step {step}").as_bytes()) as usize % end
+        };
+        let command = if open.is_empty() || draw("command", 2) == 0 {
             open.push(format!("inv-{step}"));
             submit(&open[open.len() - 1])
         } else {
-            pay(&open.swap_remove(random.random_range(..open.len())))
+            pay(&open.swap_remove(draw("invoice", open.len())))
         };
         apply_one(&mut ledger, 5, command).unwrap();
-        match random.random_range(0..12) {
+        match draw("read", 12) {
             0 => assert_eq!(ledger.check_invariants(), Ok(())),
             1 => assert_eq!(copy.check_invariants(), Ok(())),
             2 => copy = ledger.clone(),

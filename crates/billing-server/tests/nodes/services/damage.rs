@@ -454,11 +454,10 @@ async fn expect_kept_news(cluster: &Cluster, early: &str, shown: &[&str]) -> Res
 
 #[tokio::test]
 async fn early_news_stays_hidden_in_the_archive_until_its_first_begin() -> Result<()> {
-    const PAYMENT: &str = "payment-in-the-index";
     let mut cluster = Cluster::tuned(1, checked).await?;
     // A request's id is also that of its session, and `restored_from` opens session 1.
     let granted = permission(cluster.begin_own(1, begin("a", "ana", 9)).await?)?;
-    let report = charged(&granted.key, granted.token, PAYMENT);
+    let report = charged(&granted.key, granted.token, "pay_a");
     cluster.finish_own(1, report).await?;
     for id in ["b", "c", "d"] {
         let news = v1::ReportPaymentRequest {
@@ -479,9 +478,10 @@ async fn early_news_stays_hidden_in_the_archive_until_its_first_begin() -> Resul
 
     let path = cluster.folder(1).join("archive");
     let bytes = fs::read(&path)?;
-    let key = format!("r{PAYMENT}");
-    for at in (0..bytes.len()).filter(|at| bytes[*at..].starts_with(key.as_bytes())) {
-        overwrite(&path, at + 1, b"?")?;
+    // The entry of `b` in the list of all ids, with the number of its record.
+    let entry = [b"b\0".as_slice(), &2_u64.to_be_bytes()].concat();
+    for at in (0..bytes.len()).filter(|at| bytes[*at..].starts_with(&entry)) {
+        overwrite(&path, at, b"?")?;
     }
     until_healed(&cluster).await?;
     assert_eq!(damage(&cluster, 1).found, 1);

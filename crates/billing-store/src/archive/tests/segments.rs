@@ -2,10 +2,8 @@
 
 use std::ops::ControlFlow;
 
-use rand::{RngExt, SeedableRng, rngs::StdRng};
-
 use super::*;
-use crate::archive::index::IndexProgress;
+use crate::archive::progress::IndexProgress;
 
 const CUSTOMERS: u64 = 7;
 
@@ -63,15 +61,14 @@ fn check_searches(archive: &Archive, last: u64) -> Result<(), StoreError> {
 #[test]
 fn searches_find_each_row_once_whatever_is_sealed() -> Result<(), StoreError> {
     let folder = tempfile::tempdir().expect("a folder");
-    let mut random = StdRng::seed_from_u64(1);
     let mut archive = open_with_segments(folder.path())?;
     let mut last = 0;
-    while last < 250 {
+    for write in 1..=26 {
         let first = last + 1;
-        last += random.random_range(1..20);
+        last += write * 7 % 19 + 1;
         let rows: Vec<_> = (first..=last).flat_map(rows_of).collect();
         assert!(!archive.append_and_index(&rows, NOWHERE, derive)?);
-        if random.random_ratio(1, 4) {
+        if write % 4 == 0 {
             drop(archive);
             archive = open_with_segments(folder.path())?;
         }
