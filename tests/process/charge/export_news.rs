@@ -486,10 +486,10 @@ async fn an_export_reads_no_more_from_a_larger_ledger() -> Result<()> {
         .collect();
     shop.charge_all(&more).await?;
     let large = read_by(&preview)?;
-    let all = read_by("invoice list --limit 0")?;
+    let third = read_by("invoice list --limit 200")?;
     assert!(
-        large < small + 500 && all > 5 * large,
-        "{small}, {large} and {all} bytes"
+        large < small + 500 && third > 5 * large,
+        "{small}, {large} and {third} bytes"
     );
 
     let before = shop.opened_at + Duration::from_secs(1);
@@ -498,7 +498,7 @@ async fn an_export_reads_no_more_from_a_larger_ledger() -> Result<()> {
         shop.opened_at
     );
     let complete = read_by(&format!("{preview} {period}"))?;
-    assert!(complete < all, "{complete} and {all} bytes");
+    assert!(complete < third, "{complete} and {third} bytes");
     counter.abort();
     shop.cluster.stop().await
 }
