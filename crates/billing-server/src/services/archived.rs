@@ -17,7 +17,7 @@ use super::searches::{SearchPermit, Searches};
 /// Archived records that a search without an index reads at a time.
 const NAMES_PER_CALL: usize = 1_000;
 /// Invoices that a list decodes while the node applies no log entry, and answers no ping.
-const SHOWN_AT_ONCE: usize = 256;
+const SHOWN_AT_ONCE: usize = 64;
 
 /// Reads the invoices from memory or from the archive, in the order of `ids`. Leaves out unknown
 /// ones. `stale_ok` skips the confirmation of the leader.
