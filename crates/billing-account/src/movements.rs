@@ -67,11 +67,11 @@ pub fn movements(
         }
         for (id, new) in standing {
             let entry = entries.entry(id.clone()).or_default();
-            let rows = entry.change_to(new, fact, may_mend_slip);
-            listed.extend(rows.into_iter().map(|mut movement| {
+            let first = listed.len();
+            entry.change_to(new, fact, may_mend_slip, &mut listed);
+            for movement in &mut listed[first..] {
                 movement.recorded_at = fact.recorded_at;
-                movement
-            }));
+            }
         }
     }
     listed
@@ -186,17 +186,18 @@ struct ListedEntry {
 }
 
 impl ListedEntry {
-    /// Returns the movements that make the entry count as `new` after `fact`.
+    /// Adds the movements to `listed` that make the entry count as `new` after `fact`.
     fn change_to(
         &mut self,
         new: Option<Movement>,
         fact: &Fact,
         may_mend_slip: bool,
-    ) -> Vec<Movement> {
+        listed: &mut Vec<Movement>,
+    ) {
         let old = self.last.as_ref().filter(|_| self.counts);
         let value = |movement: &Movement| (movement.amount, movement.day());
         if old.map(value) == new.as_ref().map(value) {
-            return Vec::new();
+            return;
         }
         let has_new_day = new
             .as_ref()
@@ -206,31 +207,29 @@ impl ListedEntry {
                 .typed_at
                 .zip(fact.recorded_at)
                 .is_some_and(|(typed, now)| typed.ms_until(now) <= SLIP_MS);
-        let mut listed = Vec::new();
-        let mut rows = Vec::new();
-        if has_new_day {
+        let rows = if has_new_day {
             let on_old_day = std::mem::take(&mut self.rows);
             listed.extend(on_old_day.iter().filter(|_| self.counts).map(reversal));
-            rows.extend(new.clone());
+            [None, new.clone()]
         } else {
             let slip = self.rows.last().filter(|_| mends_slip);
             let date = slip.map_or(date_made(fact), |slip| slip.date);
-            rows.extend(old.map(reversal).into_iter().chain(new.clone()));
-            for row in &mut rows {
+            let mut rows = [old.map(reversal), new.clone()];
+            for row in rows.iter_mut().flatten() {
                 row.date = date.or(row.date);
             }
-        }
+            rows
+        };
         if !mends_slip {
             // The older calls for a transfer do not say that a person has made them.
             let is_typed =
-                fact.origin == Origin::Operator || rows.iter().any(|row| row.by_transfer);
+                fact.origin == Origin::Operator || rows.iter().flatten().any(|row| row.by_transfer);
             self.typed_at = fact.recorded_at.filter(|_| is_typed);
         }
-        listed.extend(rows.iter().cloned());
-        self.rows.extend(rows);
+        listed.extend(rows.iter().flatten().cloned());
+        self.rows.extend(rows.into_iter().flatten());
         self.counts = new.is_some();
         self.last = new.or(self.last.take());
-        listed
     }
 }
 

@@ -489,6 +489,7 @@ impl Slot {
         let at = self
             .attempts
             .partition_point(|known| known.number < attempt.number);
+        self.attempts.reserve_exact(1);
         self.attempts.insert(at, attempt);
         if self.attempts.len() > ATTEMPTS_KEPT_MAX {
             let uncharged = |attempt: &Attempt| {

@@ -17,7 +17,7 @@ mod rows;
 mod table;
 
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use self::finding::{EndFinding, Finding};
 use crate::currency::Currency;
@@ -574,7 +574,8 @@ impl Terms {
     /// no look-up.
     #[must_use]
     pub fn manual() -> Self {
-        Self {
+        // Each own attempt shares these texts.
+        static MANUAL: LazyLock<Terms> = LazyLock::new(|| Terms {
             provider: ProviderId::new("manual").expect("a short word"),
             account: AccountId::new("manual").expect("a short word"),
             live: true,
@@ -583,7 +584,8 @@ impl Terms {
             in_flight_max: InFlightMs::MANUAL,
             can_look_up: false,
             sticky: false,
-        }
+        });
+        MANUAL.clone()
     }
 }
 

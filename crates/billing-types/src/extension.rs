@@ -82,7 +82,8 @@ macro_rules! extension {
 
         impl Serialize for $name {
             fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-                to.collect_seq(self.fields().map_err(S::Error::custom)?.iter())
+                let fields = self.fields().map_err(S::Error::custom)?;
+                to.collect_seq(fields.iter().map(|(tag, bytes)| (tag, Bytes(bytes))))
             }
         }
 
@@ -351,6 +352,15 @@ impl Fields {
     fn iter(&self) -> impl ExactSizeIterator<Item = (u32, &[u8])> {
         let spans = self.spans.iter();
         spans.map(|(tag, span)| (*tag, &self.bytes[span.clone()]))
+    }
+}
+
+/// Is written in one piece. A slice gives the same encoding, byte by byte.
+struct Bytes<'a>(&'a [u8]);
+
+impl Serialize for Bytes<'_> {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_bytes(self.0)
     }
 }
 

@@ -161,7 +161,8 @@ impl<T: Keyed + Clone> Table<T> {
             .position(|known| known.hash == hash && known.record.key() == key)?;
         let removed = bucket.swap_remove(at);
         self.len -= 1;
-        if self.len == 0 {
+        // A small table keeps its page, because it may be empty after each command.
+        if self.len == 0 && self.pages.len() > 1 {
             *self = Self::default();
         }
         Some(removed.record)

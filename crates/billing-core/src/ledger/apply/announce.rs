@@ -17,6 +17,9 @@ impl Ledger {
         let mut changed = std::mem::take(&mut self.work.changed_debts);
         changed.dedup();
         self.announce(&changed, |reason| !reason.is_cluster_wide());
+        // The next command reuses the memory.
+        changed.clear();
+        self.work.changed_debts = changed;
     }
 
     /// Announces the needs of these invoices, as far as they stand and are not announced yet.

@@ -56,7 +56,7 @@ impl Ledger {
         if !self.work.before.is_empty() {
             told.sort_unstable();
         }
-        for (id, before) in std::mem::take(&mut self.work.before) {
+        while let Some((id, before)) = self.work.before.pop_first() {
             let start = told.partition_point(|(other, _)| *other < id);
             let end = told.partition_point(|(other, _)| *other <= id);
             for change in self.untold_changes(&id, before.as_ref(), &told[start..end]) {

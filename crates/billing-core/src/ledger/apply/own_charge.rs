@@ -90,7 +90,7 @@ impl Ledger {
 
     /// Adds the advice to the reply of a command, if that is the state of an own invoice.
     pub(super) fn add_next_call(&self, command: &Command, reply: Reply) -> Reply {
-        let Reply::OwnChargeState(state) = reply else {
+        let Reply::OwnChargeState(mut state) = reply else {
             return reply;
         };
         let id = match command {
@@ -98,15 +98,10 @@ impl Ledger {
             // `WithRecords` reads none, and its own command has got the advice.
             other => other.invoices_read().next(),
         };
-        Reply::OwnChargeState(match id.and_then(|id| self.invoice(id)) {
-            Some(invoice) => Box::new(with_next_call(
-                &self.cx,
-                invoice,
-                *state,
-                self.sum_to_refund(invoice),
-            )),
-            None => state,
-        })
+        if let Some(invoice) = id.and_then(|id| self.invoice(id)) {
+            *state = with_next_call(&self.cx, invoice, *state, self.sum_to_refund(invoice));
+        }
+        Reply::OwnChargeState(state)
     }
 
     /// Follows the versions of the invoices that the current command has changed. An operator's

@@ -220,7 +220,7 @@ pub(crate) fn check_not_paused(cx: &Context, provider: &ProviderId) -> Result<()
 pub(crate) fn check_own_charges_allowed(cx: &Context) -> Result<(), Rejection> {
     check_charges_allowed(cx)?;
     cx.lease_settings().check_grants_allowed(cx.scalars.now)?;
-    check_not_paused(cx, &ProviderId::new(MANUAL)?)
+    check_not_paused(cx, &Terms::manual().provider)
 }
 
 /// Returns the key of one of the invoice's attempts.

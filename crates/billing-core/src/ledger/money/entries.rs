@@ -210,6 +210,7 @@ pub(crate) fn record_doubted_money_in(
             append_fact(cx, invoice, FactKind::Doubted { entry, doubt });
         }
         let changed = invoice.change();
+        changed.charges.reserve_exact(1);
         changed.charges.push(Charge {
             reference: reference.clone(),
             number,

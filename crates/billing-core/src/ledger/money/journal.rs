@@ -1,7 +1,7 @@
 //! Appends facts to an invoice's journal, keeps the record's copies of it, and audits its entries
 //! and alarms. Sets no status.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use billing_account::{Account, is_correction};
 use billing_types::limits::{ENTRIES_MAX, FACTS_MAX, FACTS_RESERVED, STRUCK_KEPT_MAX};
@@ -85,10 +85,14 @@ pub(crate) fn open_journal(invoice: &mut Invoice) -> &mut Vec<Fact> {
 /// Updates the record's copies of its journal, and audits each payment that no longer counts.
 /// Returns the account.
 pub(super) fn follow_journal(cx: &mut Context, invoice: &mut InvoiceHandle) -> Arc<Account> {
-    let account = invoice.account();
-    let evidence = cx.evidence.take().unwrap_or_else(|| {
+    static FOLLOWS_PAYMENT: LazyLock<Evidence> = LazyLock::new(|| {
         Evidence::new("it no longer counts on the invoice of its payment").expect("a short text")
     });
+    let account = invoice.account();
+    let evidence = cx
+        .evidence
+        .take()
+        .unwrap_or_else(|| FOLLOWS_PAYMENT.clone());
     for gone in update_copies(invoice.change(), &account, &evidence) {
         let what = AuditEvent::PaymentStruck {
             reference: gone.reference,
@@ -124,8 +128,8 @@ fn update_copies(invoice: &mut Invoice, account: &Account, evidence: &Evidence) 
         invoice.extension.awaited_void_row = None;
     }
     let is_received = |id: &Reference| account.received().any(|line| line.id() == id);
-    let mut gone = invoice.charges.clone();
-    gone.retain(|charge| !is_received(&charge.reference));
+    let is_gone = |charge: &&Charge| !is_received(&charge.reference);
+    let gone: Vec<_> = invoice.charges.iter().filter(is_gone).cloned().collect();
     for charge in &gone {
         let object = invoice.object.clone();
         strike_charge(invoice, &charge.reference, evidence);

@@ -1,6 +1,6 @@
 //! Gives an application the permission to send one request to its provider. Ends no attempt.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use billing_leases::Attempt;
 use billing_types::limits::ALL_PROVIDERS;
@@ -23,7 +23,8 @@ use crate::ledger::record::{Context, Invoice, InvoiceHandle};
 
 /// The account in the terms of an own attempt. Its provider is `manual`, because the ledger cannot
 /// know whether the application charges in live or test mode.
-const APPLICATION: &str = "application";
+static APPLICATION: LazyLock<AccountId> =
+    LazyLock::new(|| AccountId::new("application").expect("a short word"));
 
 /// Returns the permission that a repeat has got before, or the reason for a refusal. Returns
 /// None if the caller gets a new permission.
@@ -86,7 +87,7 @@ pub(crate) fn permit(
         invoice: begin.invoice.clone(),
         token: lease.token,
         terms: Arc::new(Terms {
-            account: AccountId::new(APPLICATION)?,
+            account: APPLICATION.clone(),
             valid_for: begin.times.send_window,
             in_flight_max: begin.times.in_flight,
             ..Terms::manual()
