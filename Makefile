@@ -231,8 +231,10 @@ sim-canary: sim-binary ## without each safety rule, its recorded seed must fail 
 	@$(SIM)-sabotaged canary $(if $(SEARCH),--search '$(SEARCH)') $(ARGS)
 
 # With the features of the shipped programs, it compiles no library again.
-bench: build ## every figure of the manual, in about an hour; BENCH='pairs --rounds 1' measures one, BENCH=help lists them
+bench-programs: build
 	$(CARGO) build --release --locked $(SHIPPED) -p billing-bench --bin billing-bench
+
+bench: bench-programs ## every figure of the manual, in about an hour; BENCH='pairs --rounds 1' measures one, BENCH=help lists them
 	@crates/testing/bench/run $(or $(BENCH),all)
 
 include crates/billing-server/packaging/release.mk

@@ -17,7 +17,7 @@ jobs:
 
   build:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 180
     permissions:
       contents: read
     # The programs need the builder's glibc or a newer one, so they are built on Debian 12.
@@ -37,7 +37,9 @@ jobs:
           apt-get update && apt-get install --yes --no-install-recommends dpkg-dev python3-venv
           default-jdk-headless maven libgoogle-gson-java junit5 libsurefire-java
           libmaven-compiler-plugin-java libmaven-jar-plugin-java libmaven-resources-plugin-java
-      - run: make dist deb wheel npm jar
+      - run: rustup component add llvm-tools
+      # Without its tool `profiled` fails, while `dist` and `deb` would pack a slower billingd.
+      - run: make profiled dist deb wheel npm jar
         env:
           DEBFULLNAME: ${{ vars.DEBFULLNAME }}
           DEBEMAIL: ${{ vars.DEBEMAIL }}

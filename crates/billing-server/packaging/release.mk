@@ -1,9 +1,20 @@
 # Builds and tests the files of a release. The Makefile at the repository's root includes this file.
 
 PACKAGING := crates/billing-server/packaging
-# deb, dist, image and test-install take the binaries from PROGRAMS. They build only the default.
-PROGRAMS ?= target/release
-BUILD_PROGRAMS = $(if $(filter file,$(origin PROGRAMS)),build)
+# The targets here take the binaries from PROGRAMS, and build only the default. Because the profile-guided
+# build is long, it is the default only of the files that users run in production.
+ifndef PROGRAMS
+  PROGRAMS := target/release
+  BUILD_PROGRAMS := build
+  ifneq ($(filter deb dist image,$(MAKECMDGOALS)),)
+    ifneq ($(shell $(PACKAGING)/llvm-profdata --version 2>/dev/null),)
+      PROGRAMS := target/profiled/release
+      BUILD_PROGRAMS := profiled
+    else
+      $(warning billingd is built without a profile, because no llvm-profdata fits rustc: rustup component add llvm-tools)
+    endif
+  endif
+endif
 WHEEL_VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' proto/python/pyproject.toml)
 NPM_VERSION = $(shell sed -n 's/^  "version": "\(.*\)",/\1/p' proto/typescript/package.json)
 JAR_VERSION = $(shell sed -n 's|.*<version>\(.*\)</version>.*|\1|p' proto/java/pom.xml | head -n 1)
@@ -24,28 +35,19 @@ FILE_image = target/image/billingd-$(VERSION)-$(shell uname -m)-image.tar.gz
 # `host` packs the PROGRAMS instead, which run only with this machine's C library.
 PLATFORMS = $(shell uname -sm | sed 's/Linux /linux-/; s/Darwin /darwin-/; s/x86_64/x64/; s/aarch64/arm64/')
 BIN_PROFILE = release
-PROFILED := target/profiled
-PROFILED_BUILD := $(CARGO) build --release --locked --target-dir $(PROFILED)
-PROFDATA = $(dir $(shell rustc --print target-libdir))bin/llvm-profdata
 
-.PHONY: profiled deb dist wheel npm billingd-bin jar client-versions image image-files release-check checksums \
+.PHONY: profiled profdata deb dist wheel npm billingd-bin jar client-versions image image-files release-check checksums \
 	test-release test-install test-billingd-bin
 
 ##@ Releases
-# The compiler takes code that is not used here for rarely used. So the load has every kind of call, and a node that joins by snapshot.
-profiled: ## faster binaries in target/profiled/release: built, put under load, and built again by what ran (rustup component add llvm-tools)
-	@test -x '$(PROFDATA)' || { echo "llvm-profdata is missing: rustup component add llvm-tools" >&2; exit 1; }
-	rm -rf $(PROFILED)
-	$(PROFILED_BUILD) --config 'build.rustflags=["-Cprofile-generate=$(CURDIR)/$(PROFILED)/runs"]' -p billing-server -p billing-bench
-	rm -rf $(PROFILED)/runs
-	$(PROFILED)/release/billing-bench pairs --rounds 1 --callers 1,256 --ways plain,unary,pipeline,batch
-	$(PROFILED)/release/billing-bench large --nodes 3 --paid 100000 --open 1000
-	$(PROFILED)/release/billing-bench join --rounds 1 --invoices 20000
-	'$(PROFDATA)' merge -o $(PROFILED)/profile $(PROFILED)/runs
-	rm -rf $(PROFILED)/release $(PROFILED)/runs
-	$(PROFILED_BUILD) --config 'build.rustflags=["-Cprofile-use=$(CURDIR)/$(PROFILED)/profile"]' $(SHIPPED) -p billing-bench
+profiled: profdata bench-programs ## the programs in target/profiled/release, with a billingd that is built, put under load, and built again by what ran
+	CARGO='$(CARGO)' $(PACKAGING)/build-profiled
 
-deb: $(BUILD_PROGRAMS) ## a Debian package in target/deb (PROGRAMS=target/profiled/release, VERSION=0.9.0+local1)
+# Fails before the long builds if the tool is missing.
+profdata:
+	@$(PACKAGING)/llvm-profdata --version >/dev/null
+
+deb: $(BUILD_PROGRAMS) ## a Debian package in target/deb (PROGRAMS=target/release packs those of `make build`; VERSION=0.9.0+local1)
 	@$(PACKAGING)/deb/build '$(PROGRAMS)' '$(VERSION)' target/deb
 
 dist: $(BUILD_PROGRAMS) ## an archive in target/dist: stripped programs, manual pages, the manual, protos and licence notices (PROGRAMS and VERSION as for deb)
