@@ -320,6 +320,18 @@ impl Archive {
         }
     }
 
+    /// Returns how many sealed segments the index has, and how many of them are merged with others.
+    /// Fails during a repair.
+    #[cfg(feature = "sim")]
+    pub fn sealed_and_merged_segments(&self) -> Result<(u64, u64), StoreError> {
+        self.read(ArchiveStage::Whole, |transaction| {
+            match open(transaction, NAMES_BY_KEY.runs)? {
+                Some(table) => super::runs::writes_and_merged(&table),
+                None => Ok((0, 0)),
+            }
+        })
+    }
+
     fn open_sum(&self, name: &[u8], record: &[u8]) -> Result<ArchiveSum, redb::Error> {
         let read = || {
             let body = codec::open_record(self.seed, name, KIND_ARCHIVED, record, &self.location);

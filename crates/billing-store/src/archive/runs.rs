@@ -212,6 +212,15 @@ fn writes_of(runs: &[Run]) -> u64 {
     runs.iter().map(|run| run.writes()).max().unwrap_or(0)
 }
 
+/// Returns how many writes the table has had, and how many of them have no run of their own any more.
+#[cfg(feature = "sim")]
+pub(super) fn writes_and_merged(table: &impl Runs) -> Result<(u64, u64), redb::Error> {
+    let runs = list(table)?;
+    let writes = writes_of(&runs);
+    let unmerged = runs.iter().filter(|run| run.level == 0).count();
+    Ok((writes, writes - unmerged as u64))
+}
+
 /// Returns each entry of the sorted sources once, in order. An error comes as soon as it is met.
 pub(super) fn union(sources: Vec<impl Iterator<Item = Entry>>) -> impl Iterator<Item = Entry> {
     sources

@@ -243,6 +243,7 @@ fn run_seed(run: &Run) -> anyhow::Result<bool> {
             eprintln!("{line}");
         }
     }
+    count_segments(&world);
     let undos = world
         .records()
         .iter()
@@ -258,4 +259,15 @@ fn run_seed(run: &Run) -> anyhow::Result<bool> {
         world.record.hash()
     );
     Ok(ended.is_ok())
+}
+
+/// Adds the segments of each archive's index to the run's totals. It leaves out a node that is down
+/// at the end, or cannot read its archive.
+fn count_segments(world: &World) {
+    for node in world.hosts.values().filter_map(|host| host.node()) {
+        if let Ok((sealed, merged)) = node.archive().sealed_and_merged_segments() {
+            world.record.add_to_total("segments.sealed", sealed);
+            world.record.add_to_total("segments.merged", merged);
+        }
+    }
 }
