@@ -1,13 +1,14 @@
 //! The active currency codes of ISO 4217 (list one, 2025). The list applies to requests. A stored
 //! currency stays readable when a later list does not have it.
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize};
 use std::fmt;
 
 use crate::ids::OutOfBounds;
 
 /// An ISO 4217 code in upper case. Lower case is accepted, because some providers use it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[serde(into = "String")]
 pub struct Currency([u8; 3]);
 
 impl Currency {
@@ -87,9 +88,9 @@ impl<'de> Deserialize<'de> for Currency {
     }
 }
 
-impl Serialize for Currency {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(self.as_str())
+impl From<Currency> for String {
+    fn from(currency: Currency) -> String {
+        currency.as_str().to_owned()
     }
 }
 

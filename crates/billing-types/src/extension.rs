@@ -355,7 +355,8 @@ impl Fields {
     }
 }
 
-/// Is written in one piece. A slice gives the same encoding, byte by byte.
+/// Bytes that serde writes with one call. postcard and the state hash encode them like a slice: the
+/// length, then the bytes.
 struct Bytes<'a>(&'a [u8]);
 
 impl Serialize for Bytes<'_> {

@@ -606,7 +606,8 @@ impl RequestId {
 }
 
 /// Identifies the exact parameters of a charge. The gate computes it.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[serde(into = "Vec<u8>")]
 pub struct Fingerprint(Arc<[u8]>);
 
 impl Fingerprint {
@@ -637,9 +638,9 @@ impl<'de> Deserialize<'de> for Fingerprint {
     }
 }
 
-impl Serialize for Fingerprint {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_bytes(&self.0)
+impl From<Fingerprint> for Vec<u8> {
+    fn from(fingerprint: Fingerprint) -> Vec<u8> {
+        fingerprint.0.to_vec()
     }
 }
 
