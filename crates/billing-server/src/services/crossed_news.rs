@@ -71,7 +71,8 @@ impl Backend {
         Ok(())
     }
 
-    /// Reads the invoice from the memory or the archive. None: the ledger cannot note crossed news yet.
+    /// Reads the invoice from the memory or the archive. None: the ledger cannot note crossed news
+    /// yet.
     async fn named_invoice(&self, id: &InvoiceId) -> Result<Option<NamedInvoice>, Status> {
         let look = |ledger: &Ledger| {
             let is_upgraded = ledger.release_in_use() >= PLAIN_SUM;
