@@ -9,12 +9,12 @@ use billing_client::v1::resolve_charge_request::{Charged, NotCharged, Word};
 use billing_client::v1::{self, EntryAnswer, InvoiceStatus, NextStepKind, PersonReason};
 use billing_client::{Client, Failure, OwnEntry, PaymentNews};
 
-use super::books::{Books, Payment};
+use super::books::{Books, Payment, Status};
 use super::company::{Company, Finding, Phase};
 use super::debt::{Answerer, Debt, FEE};
 use super::events::Event;
 use super::questions::{answer_about_entry, answer_about_money_back, names};
-use super::setup::{CURRENCY, failure};
+use super::setup::{CURRENCY, dated_news_of, failure};
 use crate::machines::node::LEDGER;
 
 const EVIDENCE: &str = "the provider's books";
@@ -208,15 +208,22 @@ impl Visit<'_> {
         Ok(())
     }
 
-    /// Tells the ledger whether the provider has the money of this payment.
+    /// Tells the ledger whether the provider has the money of this payment, and of its refund.
     async fn check(&self, books: &Books, id: &str) -> Result<(), Failure> {
-        let news = match books.paid().filter(|paid| names(id, paid)) {
+        let paid = books.paid().filter(|paid| names(id, paid));
+        let news = match paid {
             Some(paid) => {
                 PaymentNews::succeeded(&self.debt.id, id, None).reference(&paid.request.text)
             }
             None => PaymentNews::failed(&self.debt.id, id, failure()),
         };
         self.client.report_payment(news.checked()).await?;
+        if let Some(paid) = paid
+            && paid.id == id
+            && matches!(paid.status(), Status::Refunded(_))
+        {
+            self.client.report_payment(dated_news_of(paid)).await?;
+        }
         self.company.count(Event::OperatorCheckedPayment, self.debt);
         Ok(())
     }
