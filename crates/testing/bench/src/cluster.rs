@@ -2,7 +2,7 @@
 //! measured disk.
 
 use std::{
-    fs,
+    env, fs,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     time::Duration,
@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use billing_client::SessionOptions;
-use billing_testkit::harness::{Cluster, ClusterOptions};
+use billing_testkit::harness::{Cluster, ClusterOptions, binary};
 use serde::Serialize;
 
 use crate::{
@@ -53,7 +53,7 @@ impl BenchCluster {
         BenchCluster::with(common, |options| {
             options.nodes = nodes;
             options.http = true;
-            options.billingd = billingd;
+            options.billingd = billingd.or(options.billingd.take());
             Ok(())
         })
         .await
@@ -78,8 +78,7 @@ impl BenchCluster {
         adjust: impl FnOnce(&mut ClusterOptions) -> Result<()>,
     ) -> Result<BenchCluster> {
         let folder = folder(common)?;
-        let mut options = ClusterOptions::new(folder.path().join("nodes"));
-        "warn".clone_into(&mut options.log);
+        let mut options = options(folder.path())?;
         adjust(&mut options)?;
         let nodes = Cluster::start(options).await?;
         // While the cluster is bootstrapped, its leader refuses requests. The Rust client retries; the
@@ -142,6 +141,23 @@ impl BenchCluster {
     pub async fn stop(mut self) -> Result<()> {
         self.nodes.stop().await
     }
+}
+
+/// The `billingd` of this build: the one in `TESTED_BILLINGD`, or else the one beside this program.
+pub fn tested_billingd() -> Result<PathBuf> {
+    match env::var_os("TESTED_BILLINGD") {
+        Some(path) => fs::canonicalize(&path)
+            .with_context(|| format!("TESTED_BILLINGD: cannot find {}", path.display())),
+        None => binary("billingd"),
+    }
+}
+
+/// The options of three nodes of this build in `folder`.
+pub fn options(folder: &Path) -> Result<ClusterOptions> {
+    let mut options = ClusterOptions::new(folder.join("nodes"));
+    "warn".clone_into(&mut options.log);
+    options.billingd = Some(tested_billingd()?);
+    Ok(options)
 }
 
 /// Creates a folder on the measured disk. It is removed when the value is dropped.

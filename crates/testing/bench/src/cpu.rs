@@ -8,7 +8,7 @@ use rustix::time::{ClockId, clock_gettime};
 use crate::machine;
 
 /// The unit of utime and stime: USER_HZ is 100 on Linux.
-const TICK: Duration = Duration::from_millis(10);
+pub const TICK: Duration = Duration::from_millis(10);
 
 /// Fields of `/proc/PID/stat`, counted from 1: the parent's id, and the user time of the process
 /// and of its ended children. The system time follows each user time.
@@ -65,6 +65,11 @@ fn stat_field(stat: &str, field: usize) -> Option<u32> {
 /// CPU time of this process, with all its threads.
 pub fn used_by_us() -> Result<Duration> {
     Ok(clock_gettime(ClockId::ProcessCPUTime).try_into()?)
+}
+
+/// CPU time of the children of this process that have ended, in steps of 10 ms.
+pub fn used_by_our_ended_children() -> Result<Duration> {
+    time_in_stat(std::process::id(), ENDED_CHILDREN_TIME)
 }
 
 /// Resident memory of process `pid`, in bytes.

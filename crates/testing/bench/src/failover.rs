@@ -14,7 +14,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use billing_testkit::harness::{ClusterOptions, FaultyDisks, Signal, VirtualNetwork, wait_for};
+use billing_testkit::harness::{FaultyDisks, Signal, VirtualNetwork, wait_for};
 use clap::ValueEnum;
 use serde::Serialize;
 
@@ -248,8 +248,7 @@ async fn measure(
     let mut disks = None;
     let servers = match who {
         Subject::Billingd | Subject::Python => {
-            let mut options = ClusterOptions::new(folder.path().join("nodes"));
-            "warn".clone_into(&mut options.log);
+            let mut options = cluster::options(folder.path())?;
             if kind == Fault::Busy {
                 disks = Some(FaultyDisks::install(&mut options)?);
             }

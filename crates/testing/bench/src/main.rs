@@ -50,7 +50,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 ///
 /// Every measurement starts its own nodes on free ports, and prints medians over interleaved
 /// rounds. The machine is shared with its own load generator: run it when nothing else runs, and
-/// compare only figures of one run.
+/// compare only figures of one run. TESTED_BILLINGD names another billingd than the one beside this
+/// program.
 #[derive(Debug, Parser)]
 #[command(name = "billing-bench", version = billing_env::VERSION)]
 struct Args {
@@ -62,16 +63,18 @@ struct Args {
 
 #[derive(Debug, Parser)]
 enum Bench {
-    /// Every figure of the manual, in about an hour. Needs etcd, NATS and PostgreSQL
+    /// Every figure of the manual, in about an hour. Needs etcd, NATS, PostgreSQL, Python, Node and Java
     All,
     /// Acquire and release pairs: by plain calls, over the Pipeline, and a hundred at once
     Pairs(pairs::Args),
     /// The same load on billingd, etcd and NATS, turn by turn
     Peers(pairs::ArgsWithPeers),
-    /// Begin and Finish around no provider call on a filled ledger, beside two transactions on etcd and PostgreSQL
+    /// Begin and Finish around no provider call on a filled ledger, beside two transactions on etcd and PostgreSQL; each main call through each client
     OwnCharges(own_charges::Args),
     /// What an own charge costs the nodes while the ledger grows
     Growth(own_charges::growth::Args),
+    /// List, movements, events, export, backup, restore and start, with a ledger and one of ten times its size
+    Operations(own_charges::operations::Args),
     /// Live workers with default settings at a sandbox with Stripe's rate limits; one round
     Pace(pace::Args),
     /// A charge through the HTTP API, idle and beside a long queue, and as one request sent directly
@@ -99,9 +102,10 @@ enum Bench {
 }
 
 /// The measurements of `all`, as their command lines.
-const ALL: [&str; 13] = [
-    "own-charges --callers 1,64,256",
+const ALL: [&str; 14] = [
+    "own-charges --callers 1,64,256 --clients rust,python,typescript,java",
     "growth --paid 100000,300000,1000000",
+    "operations --paid 10000",
     "pace --workers 1 --invoices 1200",
     "api --idle-calls 10 --busy-calls 50",
     "burst --calls 750",
@@ -139,6 +143,8 @@ async fn run(args: &Args) -> Result<()> {
     let machine = machine::Machine::now()?;
     let before = machine::load_averages()?;
     println!("{machine}; load average {}", machine::show_load(&before));
+    let billingd = cluster::tested_billingd()?;
+    println!("the nodes of this build run {}", billingd.display());
     let mut figures = serde_json::Map::new();
     let mut failed = Vec::new();
     if let Bench::All = args.command {
@@ -167,6 +173,7 @@ async fn run(args: &Args) -> Result<()> {
     if let Some(path) = &common.json {
         let whole = serde_json::json!({
             "machine": machine,
+            "billingd": billingd,
             "load_before": before,
             "load_after": after,
             "figures": figures,
@@ -190,6 +197,7 @@ async fn measure(common: &CommonArgs, bench: &Bench) -> Result<Report> {
         Bench::Peers(args) => pairs::run(common, &args.load, &args.peers).await,
         Bench::OwnCharges(args) => own_charges::run(common, args).await,
         Bench::Growth(args) => own_charges::growth::run(common, args).await,
+        Bench::Operations(args) => own_charges::operations::run(common, args).await,
         Bench::Pace(args) => pace::run(common, args).await,
         Bench::Api(args) => api::run(common, args).await,
         Bench::Burst(args) => api::run_burst(common, args).await,

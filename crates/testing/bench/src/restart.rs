@@ -13,15 +13,15 @@ use crate::{
 };
 
 #[derive(Debug, Serialize)]
-struct Restart {
-    seconds: f64,
-    cpu_seconds: f64,
-    resident_bytes: u64,
+pub struct Restart {
+    pub seconds: f64,
+    pub cpu_seconds: f64,
+    pub resident_bytes: u64,
 }
 
 /// Restarts a follower, if there is one, and reports both starts.
 pub async fn measure(cluster: &mut BenchCluster, report: &mut Report) -> Result<()> {
-    let node = cluster.leader().await? % cluster.pids()?.len() + 1;
+    let node = follower(cluster).await?;
     let with_replay = restart(cluster, node).await?;
     with_replay.add_to(report, "restart", "after the load")?;
     let endpoint = cluster.nodes.endpoint(node);
@@ -37,7 +37,13 @@ pub async fn measure(cluster: &mut BenchCluster, report: &mut Report) -> Result<
     Ok(())
 }
 
-async fn restart(cluster: &mut BenchCluster, node: usize) -> Result<Restart> {
+/// The id of a follower, or of the only node.
+pub async fn follower(cluster: &mut BenchCluster) -> Result<usize> {
+    Ok(cluster.leader().await? % cluster.pids()?.len() + 1)
+}
+
+/// Kills a node, starts it, and returns when it has applied as much as before.
+pub async fn restart(cluster: &mut BenchCluster, node: usize) -> Result<Restart> {
     let applied = cluster.nodes.view(node).await?.applied_index;
     cluster.nodes.kill(node)?;
     let begun = Instant::now();

@@ -27,7 +27,7 @@ pub enum Way {
     Leader,
     /// The Rust client's `charge_once` with `max_sends` set to the number of callers
     Client,
-    /// The two requests of the TypeScript and Java clients, spread over the nodes
+    /// The same two steps as single HTTP requests, spread over the nodes
     Http,
     /// The same two steps as transactions at etcd's leader
     Etcd,
@@ -188,7 +188,8 @@ impl PlainCalls {
     }
 }
 
-async fn charge_with_client(client: &Client, invoice: &Invoice) -> Result<bool> {
+/// Returns false if the invoice was paid already.
+pub async fn charge_with_client(client: &Client, invoice: &Invoice) -> Result<bool> {
     let charge = OwnCharge::new(&invoice.id, TOTAL_MINOR, CURRENCY, &invoice.customer);
     let send = |_| async { Ok(ChargeOutcome::charged(&invoice.payment)) };
     let result = client.charge_once(&charge, HOLDER, send).await?;
@@ -196,7 +197,7 @@ async fn charge_with_client(client: &Client, invoice: &Invoice) -> Result<bool> 
     Ok(result.outcome.is_some())
 }
 
-fn check_paid(state: &v1::ChargeState) -> Result<()> {
+pub fn check_paid(state: &v1::ChargeState) -> Result<()> {
     let is_paid = state.reason() == v1::ChargeReason::Paid;
     ensure!(is_paid, "an invoice is not paid: {}", state.message);
     Ok(())

@@ -10,6 +10,7 @@ use super::work::Work;
 use crate::{
     load::Measurement,
     report::{Report, megabytes, number},
+    restart::Restart,
     stats::{Latencies, Median, Percentiles, median_of},
 };
 
@@ -33,6 +34,13 @@ pub const MONTHLY_HEAD: [&str; 9] = [
     "new: p50 ms",
     "new: worst ms",
     "server us",
+];
+const NODES_HEAD: [&str; 5] = [
+    "a node",
+    "peak MB when filled",
+    "peak MB at the end",
+    "start after a kill, s",
+    "its CPU s",
 ];
 const RATIOS_HEAD: [&str; 5] = ["way", "release", "callers", "x per second", "x server us"];
 
@@ -79,13 +87,15 @@ struct Ratio {
     server_us: Median,
 }
 
-/// The most memory that a node of one cluster has had.
+/// The most memory that a node of one cluster has had, and its start after a kill.
 #[derive(Debug, Serialize)]
-pub struct PeakMemory {
+pub struct NodeFigures {
     pub release: Option<&'static str>,
     /// After the filling, when all ledgers are equal.
     pub filled_bytes: u64,
     pub end_bytes: u64,
+    /// After the filling.
+    pub restart: Restart,
 }
 
 /// Adds the table of `cells`, and their ratios to a release. `facts` names both in the JSON.
@@ -109,30 +119,32 @@ pub fn show(cells: &[Cell], head: &[&str], facts: [&str; 2], report: &mut Report
     Ok(())
 }
 
-/// Adds the table of the clusters' memory. This build's must come first.
-pub fn show_memory(peaks: &[PeakMemory], report: &mut Report) -> Result<()> {
-    let row = |peak: &PeakMemory| {
+/// Adds the table of the nodes' memory and start. This build's must come first.
+pub fn show_nodes(nodes: &[NodeFigures], report: &mut Report) -> Result<()> {
+    let row = |node: &NodeFigures| {
         vec![
-            billingd_name(peak.release),
-            megabytes(peak.filled_bytes),
-            megabytes(peak.end_bytes),
+            billingd_name(node.release),
+            megabytes(node.filled_bytes),
+            megabytes(node.end_bytes),
+            format!("{:.2}", node.restart.seconds),
+            format!("{:.2}", node.restart.cpu_seconds),
         ]
     };
-    let mut rows: Vec<_> = peaks.iter().map(row).collect();
-    if let [own, released] = peaks {
-        let ratio = |own: u64, released: u64| format!("{:.2}", own as f64 / released as f64);
+    let mut rows: Vec<_> = nodes.iter().map(row).collect();
+    if let [own, released] = nodes {
+        let ratio =
+            |figure: fn(&NodeFigures) -> f64| format!("{:.2}", figure(own) / figure(released));
         rows.push(vec![
             "this build, divided by the release".to_owned(),
-            ratio(own.filled_bytes, released.filled_bytes),
-            ratio(own.end_bytes, released.end_bytes),
+            ratio(|node| node.filled_bytes as f64),
+            ratio(|node| node.end_bytes as f64),
+            ratio(|node| node.restart.seconds),
+            ratio(|node| node.restart.cpu_seconds),
         ]);
     }
     report.line("");
-    report.table(
-        &["peak memory of a node, MB", "when filled", "at the end"],
-        &rows,
-    );
-    report.fact("peak_memory", serde_json::to_value(peaks)?);
+    report.table(&NODES_HEAD, &rows);
+    report.fact("nodes", serde_json::to_value(nodes)?);
     Ok(())
 }
 
@@ -145,12 +157,25 @@ impl Cell {
     }
 
     fn divided_by(&self, other: &Cell, figure: fn(&Measurement) -> f64) -> Median {
-        let both: Vec<_> = self.rounds.iter().zip(&other.rounds).collect();
-        median_of(&both, |(own, other)| figure(own) / figure(other))
+        divided(&self.rounds, &other.rounds, figure)
     }
 }
 
-fn server_us(round: &Measurement) -> f64 {
+/// The median of the rounds' ratios.
+pub fn divided(
+    own: &[Measurement],
+    other: &[Measurement],
+    figure: fn(&Measurement) -> f64,
+) -> Median {
+    let both: Vec<_> = own.iter().zip(other).collect();
+    median_of(&both, |(own, other)| figure(own) / figure(other))
+}
+
+pub fn client_us(round: &Measurement) -> f64 {
+    round.us_each(round.client_cpu)
+}
+
+pub fn server_us(round: &Measurement) -> f64 {
     round.us_each(round.watched_cpu.iter().sum())
 }
 
@@ -178,7 +203,7 @@ impl Figure {
             new_latency,
             paid_latency,
             server_us: median_of(&cell.rounds, server_us),
-            client_us: median_of(&cell.rounds, |round| round.us_each(round.client_cpu)),
+            client_us: median_of(&cell.rounds, client_us),
         }
     }
 

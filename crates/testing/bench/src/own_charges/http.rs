@@ -1,4 +1,5 @@
-//! Charges with the two HTTP requests that the TypeScript and Java clients send.
+//! Charges with two HTTP requests, as a program without one of our clients does. It also trains the
+//! HTTP routes for a profile-guided build, which must need neither Node nor Java.
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -13,7 +14,7 @@ use crate::direct::Connection;
 
 const LEDGER_HEADER: &str = "billing-ledger";
 
-/// A kept-alive HTTP/1.1 connection to one node. The clients too stay with a node that answers.
+/// A kept-alive HTTP/1.1 connection to one node.
 pub struct HttpCalls {
     connection: Connection,
     host: HeaderValue,

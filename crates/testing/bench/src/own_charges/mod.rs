@@ -1,12 +1,15 @@
 //! Measures own charges on a filled ledger, beside the same two steps on an etcd and a PostgreSQL
 //! that are filled alike. One load charges only new invoices. The other is a monthly run, in which
-//! most calls meet an invoice that is paid already.
+//! most calls meet an invoice that is paid already. Then the shipped clients make their calls on
+//! the same clusters.
 
+mod calls;
 mod chargers;
 mod figures;
 pub mod growth;
 mod http;
 mod invoice;
+pub mod operations;
 mod postgres;
 mod systems;
 mod work;
@@ -20,12 +23,12 @@ use billing_testkit::harness::Release;
 use clap::ValueEnum;
 
 use self::chargers::Way;
-use self::figures::{Cell, MONTHLY_HEAD, NEW_HEAD, PeakMemory};
+use self::figures::{Cell, MONTHLY_HEAD, NEW_HEAD, NodeFigures};
 use self::postgres::ReplicatedPostgres;
 use self::systems::System;
 use self::work::{CALLS_PER_NEW_INVOICE, Work};
 use crate::{
-    cluster,
+    cluster::{self, NODES},
     common::{CommonArgs, release},
     disk,
     peers::etcd,
@@ -51,16 +54,23 @@ pub struct Args {
     /// node from the history, which takes minutes
     #[arg(long, value_name = "VERSION", value_parser = release)]
     against: Option<&'static Release>,
+    #[command(flatten)]
+    calls: calls::Args,
 }
 
 pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
     let most_callers = *args.callers.iter().max().context("no number of callers")?;
     let folder = cluster::folder(common)?;
     let (mut systems, versions) = start(common, args, folder.path(), most_callers).await?;
-    let mut filled_peaks = Vec::new();
+    // Before the filling, so that a missing tool costs no time.
+    let applications = calls::start(&args.calls, &mut systems, args.against, folder.path()).await?;
+    let mut filled = Vec::new();
     for system in &mut systems {
         system.fill(args.paid).await?;
-        filled_peaks.push(system.resident_peak()?);
+        filled.push(match system.resident_peak()? {
+            Some(bytes) => Some((bytes, system.restart().await?)),
+            None => None,
+        });
         eprintln!("{} has {} paid invoices", system.name, args.paid);
     }
     let mut new = cells(&systems, &args.ways, &args.callers, || Work::New {
@@ -89,17 +99,17 @@ pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
         eprintln!("round {round} of {} done", common.rounds);
     }
     let mut ends = Vec::new();
-    let mut peaks = Vec::new();
-    for (mut system, filled_peak) in systems.into_iter().zip(filled_peaks) {
+    let mut nodes = Vec::new();
+    for (system, filled) in systems.iter_mut().zip(filled) {
         ends.push(format!("{} with {}", system.name, system.invoices.paid()));
-        if let Some((filled_bytes, end_bytes)) = filled_peak.zip(system.resident_peak()?) {
-            peaks.push(PeakMemory {
+        if let Some(((filled_bytes, restart), end_bytes)) = filled.zip(system.resident_peak()?) {
+            nodes.push(NodeFigures {
                 release: system.release,
                 filled_bytes,
                 end_bytes,
+                restart,
             });
         }
-        system.stop().await?;
     }
 
     let mut report = Report::default();
@@ -125,8 +135,21 @@ pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
         let facts = ["monthly_run", "monthly_run_ratios"];
         figures::show(&monthly, &MONTHLY_HEAD, facts, &mut report)?;
     }
-    if !peaks.is_empty() {
-        figures::show_memory(&peaks, &mut report)?;
+    if !nodes.is_empty() {
+        figures::show_nodes(&nodes, &mut report)?;
+        calls::measure(
+            common,
+            &args.calls,
+            applications,
+            &mut systems,
+            args.paid,
+            &mut report,
+        )
+        .await
+        .inspect_err(|_| print!("{}", report.text))?;
+    }
+    for system in systems {
+        system.stop().await?;
     }
     Ok(report)
 }
@@ -155,9 +178,9 @@ async fn start(
         systems.push(System::postgres(servers, folder)?);
     }
     if args.ways.iter().any(|way| way.is_billingd()) {
-        systems.push(System::billingd(common, None).await?);
+        systems.push(System::billingd(common, NODES, None).await?);
         if released.is_some() {
-            systems.push(System::billingd(common, released).await?);
+            systems.push(System::billingd(common, NODES, released).await?);
         }
     }
     Ok((systems, versions))

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use billing_testkit::harness::{TIMEOUT, wait_until};
 
 use super::chargers::{Way, fill_etcd};
@@ -16,6 +16,7 @@ use crate::{
     cpu,
     load::{self, Measurement},
     peers::etcd::Etcd,
+    restart::{self, Restart},
 };
 
 /// A system is at rest when its servers together use less than [`REST_CPU_MAX`] in this time.
@@ -43,10 +44,11 @@ impl System {
     /// Starts this build, or a release with this version and program.
     pub async fn billingd(
         common: &CommonArgs,
+        nodes: usize,
         released: Option<(&'static str, PathBuf)>,
     ) -> Result<System> {
         let (release, program) = released.unzip();
-        let cluster = BenchCluster::with_http(common, NODES, program).await?;
+        let cluster = BenchCluster::with_http(common, nodes, program).await?;
         let servers = Servers::Billingd(Box::new(cluster));
         Ok(System {
             release,
@@ -83,7 +85,8 @@ impl System {
         }
     }
 
-    /// Gives the empty system its first `paid` invoices, and waits until it is at rest.
+    /// Gives the system its first `paid` invoices, and waits until it is at rest. etcd and PostgreSQL
+    /// must be empty.
     pub async fn fill(&mut self, paid: u64) -> Result<()> {
         match &mut self.servers {
             Servers::Billingd(cluster) => {
@@ -150,9 +153,27 @@ impl System {
         Ok(measured)
     }
 
+    /// Fails for another system than billingd.
+    pub fn cluster(&mut self) -> Result<&mut BenchCluster> {
+        match &mut self.servers {
+            Servers::Billingd(cluster) => Ok(cluster),
+            Servers::Etcd(_) | Servers::Postgres(_) => bail!("{} has no nodes", self.name),
+        }
+    }
+
+    /// Measures the start of a killed node of billingd, and waits until the system is at rest again.
+    pub async fn restart(&mut self) -> Result<Restart> {
+        let cluster = self.cluster()?;
+        let node = restart::follower(cluster).await?;
+        let measured = restart::restart(cluster, node).await?;
+        cluster.leader().await?;
+        self.come_to_rest().await?;
+        Ok(measured)
+    }
+
     /// Lets the servers finish their snapshots and indexes, and the kernel write their files, so
     /// that the next system has the machine to itself.
-    async fn come_to_rest(&mut self) -> Result<()> {
+    pub async fn come_to_rest(&mut self) -> Result<()> {
         let what = format!("{} is at rest", self.name);
         wait_until(&what, TIMEOUT, async || {
             let before = self.cpu_used()?;
@@ -163,7 +184,8 @@ impl System {
         Ok(rustix::fs::syncfs(&self.disk)?)
     }
 
-    fn cpu_used(&mut self) -> Result<Duration> {
+    /// The CPU time of all servers together.
+    pub fn cpu_used(&mut self) -> Result<Duration> {
         match &mut self.servers {
             Servers::Billingd(cluster) => cluster.pids()?.into_iter().map(cpu::used).sum(),
             Servers::Etcd(etcd) => etcd.pids().into_iter().map(cpu::used).sum(),

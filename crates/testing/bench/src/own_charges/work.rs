@@ -16,6 +16,8 @@ use crate::stats::Latencies;
 const FILLING_CALLERS: usize = 256;
 /// In a monthly run, one of this many calls meets a new invoice.
 pub const CALLS_PER_NEW_INVOICE: u64 = 10;
+/// A prime. Steps of this size reach each invoice once, in another order than the archive's.
+const STRIDE: u64 = 1_000_003;
 
 /// The invoices of one ledger, which are charged in the order of their numbers. Clones share them.
 #[derive(Clone, Default)]
@@ -24,6 +26,8 @@ pub struct Invoices {
     next: Arc<AtomicU64>,
     /// Counts the calls, to give each an id.
     calls: Arc<AtomicU64>,
+    /// Counts the invoices that [`Invoices::next_archived`] has returned.
+    archived: Arc<AtomicU64>,
 }
 
 /// What callers do.
@@ -49,13 +53,28 @@ impl Invoices {
     pub fn after(paid: u64) -> Invoices {
         Invoices {
             next: Arc::new(AtomicU64::new(paid)),
-            calls: Arc::default(),
+            ..Invoices::default()
         }
     }
 
     /// How many are paid, while no caller is at work.
     pub fn paid(&self) -> u64 {
         self.next.load(Ordering::Relaxed)
+    }
+
+    /// The next `count` new invoices. The caller must charge them.
+    pub fn next_new(&self, count: u64) -> Vec<Invoice> {
+        let first = self.next.fetch_add(count, Ordering::Relaxed);
+        (first..first + count).map(Invoice::numbered).collect()
+    }
+
+    /// `count` invoices of the older half of the first `paid`. None comes again before all have
+    /// come, because a call may bring its invoice back into a node's memory.
+    pub fn next_archived(&self, count: u64, paid: u64) -> Vec<Invoice> {
+        let first = self.archived.fetch_add(count, Ordering::Relaxed);
+        (first..first + count)
+            .map(|nth| Invoice::numbered(nth * STRIDE % paid.div_ceil(2)))
+            .collect()
     }
 
     /// Charges new invoices until `until` are paid.
