@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use billing_testkit::harness::{Output, Process, Release, binary, free_ports};
@@ -23,13 +23,15 @@ use crate::{
 /// The large ledger has this many times the invoices of the small one.
 const GROWTH: u64 = 10;
 const SHORT_LIST_ROWS: u64 = 500;
+/// `billingctl` refuses a longer export.
+const EXPORT_LINES_MAX: u64 = 100_000;
 /// A command's memory is read at this interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// The paid invoices of the small ledger. The large one has ten times as many
-    #[arg(long, default_value_t = 10_000, value_name = "N", value_parser = clap::value_parser!(u64).range(SHORT_LIST_ROWS..=1_000_000))]
+    #[arg(long, default_value_t = 10_000, value_name = "N", value_parser = clap::value_parser!(u64).range(SHORT_LIST_ROWS..=EXPORT_LINES_MAX / GROWTH))]
     paid: u64,
     /// Also measure this release's billingd and billingctl, such as 0.8 or `last`. The first run
     /// builds them from the history, which takes minutes
@@ -176,8 +178,10 @@ impl Version {
             "{operation:?} has printed {found} of {rows} invoices"
         );
         if let Operation::Export = operation {
-            let has_all = printed.replace(',', "").contains(&paid.to_string());
-            ensure!(has_all, "the export has {paid} lines: {printed}");
+            let counts = printed.replace(',', "");
+            let mut unchanged = counts.lines().filter(|line| line.contains("unchanged"));
+            let has_all = unchanged.any(|line| line.contains(&paid.to_string()));
+            ensure!(has_all, "the export has {paid} known payments: {printed}");
         }
         Ok(cost)
     }
@@ -230,14 +234,14 @@ impl Version {
     }
 }
 
-/// Writes a provider's export with the payments of the first `paid` invoices.
+/// Writes a provider's export with the payments of the first `paid` invoices. It has no dates,
+/// because whether one is news depends on the time of day.
 fn write_export(path: &Path, paid: u64) -> Result<()> {
-    let date = humantime::format_rfc3339_seconds(SystemTime::now());
     let amount = format!("{}.{:02}", TOTAL_MINOR / 100, TOTAL_MINOR % 100);
     let mut file = BufWriter::new(File::create(path)?);
-    writeln!(file, "payment_id,status,date,amount,currency,invoice_id")?;
+    writeln!(file, "payment_id,status,amount,currency,invoice_id")?;
     for Invoice { id, payment, .. } in (0..paid).map(Invoice::numbered) {
-        writeln!(file, "{payment},succeeded,{date},{amount},{CURRENCY},{id}")?;
+        writeln!(file, "{payment},succeeded,{amount},{CURRENCY},{id}")?;
     }
     Ok(file.flush()?)
 }
@@ -252,12 +256,15 @@ impl Cost {
         }
     }
 
-    /// At least one step of the kernel's count, so that it can divide.
     fn cpu_seconds(self) -> f64 {
-        (self.command_cpu_seconds + self.node_cpu_seconds).max(cpu::TICK.as_secs_f64())
+        self.command_cpu_seconds + self.node_cpu_seconds
     }
 
+    /// Shows no ratio of a time below ten steps of the kernel's count.
     fn divided_by(self, other: Cost) -> String {
+        if self.cpu_seconds().min(other.cpu_seconds()) < 10.0 * cpu::TICK.as_secs_f64() {
+            return "-".to_owned();
+        }
         format!("{:.2}", self.cpu_seconds() / other.cpu_seconds())
     }
 

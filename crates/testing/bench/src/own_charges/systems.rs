@@ -85,8 +85,8 @@ impl System {
         }
     }
 
-    /// Gives the system its first `paid` invoices, and waits until it is at rest. etcd and PostgreSQL
-    /// must be empty.
+    /// Gives the system its first `paid` invoices, and waits until it is at rest. etcd and
+    /// PostgreSQL must be empty.
     pub async fn fill(&mut self, paid: u64) -> Result<()> {
         match &mut self.servers {
             Servers::Billingd(cluster) => {
@@ -161,7 +161,7 @@ impl System {
         }
     }
 
-    /// Measures the start of a killed node of billingd, and waits until the system is at rest again.
+    /// Measures the start of a killed node of billingd, and waits until the system is at rest.
     pub async fn restart(&mut self) -> Result<Restart> {
         let cluster = self.cluster()?;
         let node = restart::follower(cluster).await?;

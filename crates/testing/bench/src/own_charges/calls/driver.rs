@@ -1,4 +1,4 @@
-//! Runs the driver in `proto/LANGUAGE/bench/` as a process, with this build's client or a release's.
+//! Runs the driver in `proto/LANGUAGE/bench/`, with this build's client or a release's.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};

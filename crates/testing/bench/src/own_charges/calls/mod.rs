@@ -152,7 +152,7 @@ fn warm_up(language: Language) -> Duration {
 }
 
 impl Application {
-    /// Makes as many calls as took `length` in the cell's last turn. Leaves out the nodes' CPU time.
+    /// Makes as many calls as took `length` in the cell's last turn. Counts no CPU time of nodes.
     async fn turn(
         &mut self,
         cell: &mut Cell,
